@@ -59,6 +59,8 @@ from quorate.executor.stats import (
     HandlerRuns,
     HandlerStatistics,
     LaneStatistics,
+    Obstacle,
+    ObstacleKind,
     RunnerStatistics,
     TaskPlace,
 )
@@ -121,6 +123,8 @@ __all__ = [
     "Level",
     "Limit",
     "Limits",
+    "Obstacle",
+    "ObstacleKind",
     "Outcome",
     "PayloadError",
     "Progress",

@@ -115,6 +115,56 @@ class AdaptiveLimit(NamedTuple):
     bottleneck: Bottleneck
 
 
+class ObstacleKind(StrEnum):
+    """What keeps an executor from starting more tasks of a handler.
+
+    Attributes:
+        NOT_LOADED: No worker has loaded the handler.
+        NO_REMOTE_WORKER: None of the handler's remote workers is connected.
+        PAUSED: The handler or its lane is paused.
+        STOPPING: The executor is stopping, or is not running.
+        MEMORY: Memory is short. The limit is the share of the memory that is in use.
+        FAILING_WORKERS: The workers exit before they run a task. The detail is the last one's error.
+        MAX_RUNNING: The handler's `max_running` option.
+        HANDLER_LIMIT: The handler's entry in `Limits.handlers`.
+        LANE_LIMIT: The lane's entry in `Limits.lanes`. The detail is the lane.
+        ADAPTIVE_LIMIT: The executor's own concurrency limit. The detail says why it is needed.
+        MAX_RATE: The handler's `max_rate` option.
+        RATE_LIMIT: The handler's entry in `Limits.rates`.
+        OUTAGE: All recent calls of a batch handler have failed, so it is called at a low rate.
+        SLOTS: No worker slot is free. The detail is the lane.
+    """
+
+    NOT_LOADED = "not-loaded"
+    NO_REMOTE_WORKER = "no-remote-worker"
+    PAUSED = "paused"
+    STOPPING = "stopping"
+    MEMORY = "memory"
+    FAILING_WORKERS = "failing-workers"
+    MAX_RUNNING = "max-running"
+    HANDLER_LIMIT = "handler-limit"
+    LANE_LIMIT = "lane-limit"
+    ADAPTIVE_LIMIT = "adaptive-limit"
+    MAX_RATE = "max-rate"
+    RATE_LIMIT = "rate-limit"
+    OUTAGE = "outage"
+    SLOTS = "slots"
+
+
+class Obstacle(NamedTuple):
+    """Why an executor has no room for a handler's tasks, as returned by `Capacity.obstacle`.
+
+    Attributes:
+        kind: The kind of obstacle.
+        limit: The value in force: concurrent tasks, or starts per second. It is 0 if the obstacle is not a limit.
+        detail: A text whose meaning depends on `kind`, or an empty string.
+    """
+
+    kind: ObstacleKind
+    limit: float = 0
+    detail: str = ""
+
+
 class MemoryUse(NamedTuple):
     """The memory that an executor and its workers use, and the limit that they are closest to."""
 

@@ -104,9 +104,6 @@ class Housekeeping:
             modules={name: one.module for name, one in self._executor.handlers.items() if one.module},
             run_s={name: one.mean_wall_s for name, one in statistics.handlers.items() if one.mean_wall_s},
             running=running,
-            max_running={name: limit for name in running if (limit := handlers[name].max_running)},
-            adaptive_limits=statistics.adaptive_limits,
-            max_rate={name: one.max_rate for name, one in handlers.items() if one.max_rate},
             limits={name: one.limits for name, one in handlers.items() if one.limits},
             index=self._flow.summary,  # the unfinished tasks in this node's partitions
             delayed=self._topics.delayed,

@@ -14,7 +14,7 @@ from quorate.cluster.kafka.access.access_check import await_kafka, require_right
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
-from quorate.cluster.node.dispatch.filling import GATHER_GAP_S
+from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
 from quorate.cluster.node.handlers.labels import ClusterLabels

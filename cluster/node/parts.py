@@ -310,7 +310,7 @@ class Parts:
                 submits,
                 other_nodes,
                 core.orders,
-                core.permits,
+                peer_queries,
                 limits=limits.state,
                 lane_for=lane_for,
             ),

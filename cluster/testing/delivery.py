@@ -98,7 +98,9 @@ class Delivery:
                 self.is_check = isinstance(instruction, instructions.Check)
             case instructions.Complete() | instructions.GiveBack():
                 pass  # there are no offsets, and an unfinished record stays queued
-            case instructions.Stop() | instructions.Clear():
+            case (
+                instructions.Stop() | instructions.Clear() | instructions.AwaitPermits() | instructions.ReturnPermits()
+            ):
                 raise AssertionError(f"{instruction}: in memory, the session never ends")
             case _:
                 assert_never(instruction)

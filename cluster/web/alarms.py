@@ -12,10 +12,8 @@ from enum import StrEnum
 
 from quorate.cluster.node.monitoring.diagnosis import diagnose
 from quorate.cluster.values.log.topics import LANES
-from quorate.cluster.values.views import HandlersView, LanesView, MachineView, NodeView
+from quorate.cluster.values.views import HandlersView, LanesView, MachineView, NodeView, QueueView
 from quorate.cluster.web.node_calls import NodeResponse
-
-STALL_S = 60.0  # a lane is stalled if a task has waited this long and none is running
 
 
 class Severity(StrEnum):
@@ -41,24 +39,28 @@ def alarms(
     handlers: HandlersView | None,
     machines: Sequence[MachineView],
     now_ms: int,
+    queues: Sequence[QueueView] = (),
 ) -> list[Alarm]:
     """Return the alarms, most severe first.
 
-    `nodes` has all members, with the serving node first. `machines` are the reports that `quorate doctor` also uses.
+    `nodes` has all members, with the serving node first. `quorate doctor` also uses `machines` and `queues`.
     """
+    missing = {
+        one.handler for one in (() if handlers is None else handlers.waiting)
+    }  # these have an alarm of their own
     found = [
-        *_member_alarms(nodes, machines, now_ms),
-        *_lane_alarms([response.value for response in lanes if response.value is not None], now_ms),
+        *_member_alarms(nodes, machines, [queue for queue in queues if queue.handler not in missing], now_ms),
+        *_lane_alarms([response.value for response in lanes if response.value is not None]),
         *_task_alarms(nodes, handlers),
     ]
     return sorted(found, key=lambda alarm: list(Severity).index(alarm.level))
 
 
 def _member_alarms(
-    nodes: Sequence[NodeResponse[NodeView]], machines: Sequence[MachineView], now_ms: int
+    nodes: Sequence[NodeResponse[NodeView]], machines: Sequence[MachineView], queues: Sequence[QueueView], now_ms: int
 ) -> Iterator[Alarm]:
     views = [response.value for response in nodes if response.value is not None]
-    for finding in diagnose(views, machines, datetime.fromtimestamp(now_ms / 1000, UTC)):
+    for finding in diagnose(views, machines, datetime.fromtimestamp(now_ms / 1000, UTC), queues):
         yield _alarm(
             Severity.ERROR if finding.is_wrong else Severity.WARNING, f"{finding.about}: {finding.sentence}", ""
         )
@@ -67,19 +69,10 @@ def _member_alarms(
         yield _alarm(Severity.ERROR, "If one more node fails, the cluster loses its quorum.", "")
 
 
-def _lane_alarms(views: Sequence[LanesView], now_ms: int) -> Iterator[Alarm]:
+def _lane_alarms(views: Sequence[LanesView]) -> Iterator[Alarm]:
     for lane in LANES:
-        loads = [load for view in views for load in view.lanes if load.lane == lane]  # one per node
-        is_paused = any(entry.paused for view in views for entry in view.backlog if entry.lane == lane)
-        waiting, running = sum(load.waiting for load in loads), sum(load.running for load in loads)
-        since_ms = min((load.waits_since_ms for load in loads if load.waits_since_ms), default=0)
-        if is_paused:
+        if any(entry.paused for view in views for entry in view.backlog if entry.lane == lane):
             yield _alarm(Severity.NOTICE, f"Lane {lane} is paused.", "limits")
-        elif waiting and not running and since_ms and now_ms - since_ms > STALL_S * 1000:
-            text = (
-                f"Lane {lane} is stalled: {waiting:,} tasks are queued and none is running, although it is not paused."
-            )
-            yield _alarm(Severity.ERROR, text, "lanes")
 
 
 def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
+from quorate.cluster.values.views import QueuesView
 from quorate.cluster.web import snapshots
 from quorate.cluster.web.alarms import alarms
 from quorate.cluster.web.feeds import Part
@@ -27,7 +28,8 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
         local_view, now_ms = await calls.local_view(), int(time.time() * 1000)
         nodes, lanes = await calls.call_all(visitor, "View"), await calls.call_all(visitor, "Lanes")
         handlers = _values(await calls.call_all(visitor, "Handlers"))
-        found = alarms(nodes, lanes, next(iter(handlers), None), calls.machines(visitor), now_ms)
+        counts = next(iter(_values(await calls.call_all(visitor, "Queues"))), QueuesView())
+        found = alarms(nodes, lanes, next(iter(handlers), None), calls.machines(visitor), now_ms, counts.queues)
         return {"node": local_view.name, "alarms": [asdict(alarm) for alarm in found]}
 
     async def cluster(visitor: Visitor) -> Json:

@@ -22,9 +22,11 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
+from operator import attrgetter
 
 from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.capacity.snapshot import SLOT, HandlerKind, PoolState, Profile, Snapshot, short_load
+from quorate.executor.stats import Obstacle, ObstacleKind
 
 SHORT_GUESS_S, LONG_GUESS_S = 0.01, 1.0  # run times that are assumed for unmeasured handlers
 MEAN_S_MIN = 1e-6
@@ -97,11 +99,38 @@ class Capacity:
         """
         profile = self._profile(handler, kind)
         # A handler and kind is `isolated` while one of its queued tasks must run alone in a process.
-        if profile.is_blocked or not self._snapshot.is_accepting or profile.handler_kind in self._snapshot.isolated:
+        if profile.blocker or not self._snapshot.is_accepting or profile.handler_kind in self._snapshot.isolated:
             return 0
         slot_room = self._slot_room(profile, profile.handler_kind)
         room = self._within_limits(profile, _task_load(profile), slot_room)
         return self._batch_room(profile, room) if profile.batch_size else room
+
+    def obstacle(self, handler: str, kind: str = "") -> Obstacle | None:
+        """Return why no more tasks of a handler and kind can start now, or `None` if one can.
+
+        If a limit is reached and no slot is free either, the limit is returned, because more workers would not help.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        profile, snapshot = self._profile(handler, kind), self._snapshot
+        if profile.blocker:
+            return profile.blocker
+        if not snapshot.is_accepting:
+            return Obstacle(
+                ObstacleKind.MEMORY if snapshot.memory_share else ObstacleKind.STOPPING, snapshot.memory_share
+            )
+        if failure := self._pool(profile).state.failure:
+            return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
+        if self.room(handler, kind) > 0:
+            return None
+        reached = [limit for key, limit in profile.limits if self._free_load(key, limit) <= 0]
+        if reached:
+            return min(reached, key=attrgetter("limit"))
+        if profile.burst is not None and self._free_tokens(handler, profile.burst) <= 0:
+            return profile.rate
+        return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value)
 
     def is_full(self, handler: str, kind: str = "") -> bool:
         """Return whether no slot is free for these tasks, whatever their handler's own limits.
@@ -113,7 +142,7 @@ class Capacity:
             kind: Kind of the tasks.
         """
         profile = self._profile(handler, kind)
-        return not self._snapshot.is_accepting or (not profile.is_blocked and self._slot_room(profile, None) <= 0)
+        return not self._snapshot.is_accepting or (not profile.blocker and self._slot_room(profile, None) <= 0)
 
     def slot_class(self, handler: str, kind: str = "") -> Hashable:
         """Return a value that is equal for tasks that may use exactly the same slots. It subdivides `group`.
@@ -301,20 +330,24 @@ class Capacity:
     def _within_limits(self, profile: Profile, load: int, count: int) -> int:
         """Return how many of `count` tasks the concurrency and rate limits allow."""
         for key, limit in profile.limits:
-            free = limit * SLOT - self._current_load(key)
-            count = min(count, -(-free // load))  # rounded up
-        # A rate limit is a token bucket. One that the snapshot does not list is full, with `burst` tokens.
+            count = min(count, -(-self._free_load(key, limit) // load))  # rounded up
         if profile.burst is not None:
-            handler, _ = profile.handler_kind
-            count = min(count, self._snapshot.tokens.get(handler, profile.burst) - self._tokens_used.get(handler, 0))
+            count = min(count, self._free_tokens(profile.handler_kind[0], profile.burst))
         return max(0, count)
+
+    def _free_load(self, key: Hashable, limit: Obstacle) -> int:
+        return int(limit.limit) * SLOT - self._current_load(key)
+
+    def _free_tokens(self, handler: str, burst: int) -> int:
+        """Return the tokens in a rate limit's bucket. One that the snapshot does not list is full."""
+        return self._snapshot.tokens.get(handler, burst) - self._tokens_used.get(handler, 0)
 
     def _update_counts(self) -> None:
         """Count queued, offered and reserved tasks. Those that a limit holds back take no room from other handlers."""
         uncounted, self._uncounted = self._uncounted, []
         for (handler, kind), count in uncounted:
             profile = self._profile(handler, kind)
-            if profile.is_blocked:
+            if profile.blocker:
                 continue
             load, pool = _task_load(profile), self._pool(profile)
             runs = self._count_calls(profile, count) if profile.batch_size else count

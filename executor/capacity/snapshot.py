@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
+from quorate.executor.stats import Obstacle
 from quorate.executor.task import Lane
 
 SLOT = 1 << 20  # the load of a whole slot; loads are integers, so that their sums have no rounding errors
@@ -41,10 +42,11 @@ class Profile(NamedTuple):
         lane: Whether they are short or long, and CPU-bound or I/O-bound.
         mean_s: Their mean run time, or `None` if it has not been measured.
         is_unknown: Too few runs have been measured to rule out that they are long.
-        limits: The concurrency limits that apply, as `(key, limit)` pairs. `Snapshot.loads[key]` is the load
-            that counts against the limit.
+        limits: The concurrency limits that apply, each with a key. `Snapshot.loads[key]` is the load that counts
+            against the limit.
+        rate: The lowest rate limit that applies, if any.
         burst: Size of the rate limit's token bucket, or `None` without a rate limit.
-        is_blocked: None of them may start, for example because of a pause.
+        blocker: Why none of them may start, for example because of a pause, or `None`.
         batch_size: For a handler that takes many tasks in one call, the number of tasks per call, and otherwise 0. A
             call uses one slot and one token of the rate limit.
     """
@@ -54,9 +56,10 @@ class Profile(NamedTuple):
     lane: Lane
     mean_s: float | None = None
     is_unknown: bool = False
-    limits: Sequence[tuple[Hashable, int]] = ()
+    limits: Sequence[tuple[Hashable, Obstacle]] = ()
+    rate: Obstacle | None = None
     burst: int | None = None
-    is_blocked: bool = False
+    blocker: Obstacle | None = None
     batch_size: int = 0
 
 
@@ -74,6 +77,7 @@ class PoolState(NamedTuple):
         lent: Number of running tasks that wait for other tasks, and have lent out their slots meanwhile.
         is_shared: The pool shares its limit on long tasks with other process pools.
         is_starting: The pool has no ready worker process yet, and `slots` is the number that it will have.
+        failure: If the pool has no ready worker because the last one failed to start, that worker's error.
     """
 
     slots: int
@@ -84,6 +88,7 @@ class PoolState(NamedTuple):
     lent: int = 0
     is_shared: bool = False
     is_starting: bool = False
+    failure: str = ""
 
 
 class Snapshot(NamedTuple):
@@ -100,6 +105,7 @@ class Snapshot(NamedTuple):
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.
         gathering: Number of tasks of each `HandlerKind` that wait for their batch to fill. They are not in `queued`.
+        memory_share: While memory is short, the share of it that is in use. Otherwise 0.
     """
 
     pools: Mapping[Hashable, PoolState] = {}
@@ -110,6 +116,7 @@ class Snapshot(NamedTuple):
     is_accepting: bool = False
     revision: int = 0
     gathering: Mapping[HandlerKind, int] = {}
+    memory_share: float = 0.0
 
     def may_have_more_room_than(self, earlier: Snapshot) -> bool:
         """Return whether capacity may have grown since `earlier`, so that the capacity callback should be called.

@@ -64,6 +64,7 @@ class Pool:
         arrivals: The rates at which short and long work arrives, from which the reserve is computed.
         cores_per_runner: How many threads a numerical library should start in each new runner.
         failed_starts: Number of consecutive attempts after which a runner exited early. It determines the backoff.
+        failure: Why the last of those runners exited.
         last_finished_s: When a task last ended in one of its runners.
         start_at_s: The time before which no runner is started, because of that backoff.
         replace_niced_at_s: The time before which no further reniced runner (see `pick_runner`) is replaced.
@@ -108,7 +109,7 @@ class Pool:
         self.arrivals = Arrivals()
         self.outside: dict[Lane, OutsideBacklog] = {}
         self.cores_per_runner = 1
-        self.failed_starts = 0
+        self.failed_starts, self.failure = 0, ""
         self.last_finished_s = float("-inf")
         self.start_at_s = 0.0
         self.replace_niced_at_s = 0.0

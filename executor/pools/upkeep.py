@@ -223,6 +223,8 @@ class Upkeep:
             pool.slots -= runner.slots
         was_draining = runner.state is RunnerState.DRAINING
         wait_s = self._staffing.gone(pool, runner, now, early=early and not was_draining)
+        if wait_s is not None:
+            pool.failure = why or "a worker exited"
         self._remove_if_drained(pool)
         if not was_draining:
             decision = "replace" if wait_s is None else f"replace in {wait_s:.1f} s"

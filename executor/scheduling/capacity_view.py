@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Hashable, Mapping
+from functools import lru_cache
 
 from quorate.executor.capacity.admission import Capacity
 from quorate.executor.capacity.demand import MEAN_UNKNOWN_S
@@ -28,6 +29,7 @@ from quorate.executor.pools.own_pools import pool_key
 from quorate.executor.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
 from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.stats import Bottleneck, Obstacle, ObstacleKind
 from quorate.executor.task import Form, Lane, Task
 
 SURPLUS_S = 0.25  # a queue that has more tasks than room for this long gives the surplus back
@@ -60,22 +62,27 @@ class CapacityView:
         if declared is not None and pool is None:
             pool = backlog.pools.get(pool_key(declared, labels.form(handler, kind)))
         if declared is None or pool is None:
-            return Profile(handler_kind, None, Lane.CPU_SHORT, is_blocked=True)
+            return Profile(handler_kind, None, Lane.CPU_SHORT, blocker=Obstacle(ObstacleKind.NOT_LOADED))
         lane = labels.lane(handler, kind) if queue is None else queue.lane
+        blocker = None
+        if handler in limits.paused_handlers or lane in limits.paused_lanes:
+            blocker = Obstacle(ObstacleKind.PAUSED)
+        elif not pool.slots:
+            blocker = Obstacle(ObstacleKind.NO_REMOTE_WORKER)
         # A limit applies to a handler, to a lane or to one queue. Each is paired with the key under which
         # `Snapshot.loads` has the current usage: `handler`, `(lane,)` or `(handler, kind)`.
-        concurrency_limits: list[tuple[Hashable, int]] = []
+        concurrency_limits: list[tuple[Hashable, Obstacle]] = []
         if declared.max_running is not None:
-            concurrency_limits.append((handler, declared.max_running))
+            concurrency_limits.append((handler, Obstacle(ObstacleKind.MAX_RUNNING, declared.max_running)))
         if limits.handlers and handler in limits.handlers:
-            concurrency_limits.append((handler, limits.handlers[handler]))
+            concurrency_limits.append((handler, Obstacle(ObstacleKind.HANDLER_LIMIT, limits.handlers[handler])))
         if limits.lanes and lane in limits.lanes:
-            concurrency_limits.append(((lane,), limits.lanes[lane]))
+            concurrency_limits.append(((lane,), Obstacle(ObstacleKind.LANE_LIMIT, limits.lanes[lane], lane.value)))
         if queue is not None and queue.limit != UNLIMITED and pool.form is not Form.PROCESS:
             # The executor adapts this limit itself. It does not apply in `PROCESS` pools, which run CPU-bound tasks.
-            concurrency_limits.append((handler_kind, queue.limit))
+            concurrency_limits.append((handler_kind, _adaptive(queue.limit, Bottleneck.SERVICE)))
         if queue is not None and queue.programs_max != UNLIMITED:
-            concurrency_limits.append((handler_kind, queue.programs_max))
+            concurrency_limits.append((handler_kind, _adaptive(queue.programs_max, queue.programs_bottleneck)))
         rate = backlog.rates.get(handler)
         batch = backlog.batching(handler)
         return Profile(
@@ -85,10 +92,18 @@ class CapacityView:
             mean_s=labels.mean_s(handler, kind),
             is_unknown=backlog.is_unknown(handler, kind, lane) if queue is None else queue.is_unknown,
             limits=concurrency_limits,
+            rate=None if rate is None else Obstacle(self._rate_kind(declared, rate), rate),
             burst=None if rate is None else max(1, int(rate * BURST_S)),
-            is_blocked=handler in limits.paused_handlers or lane in limits.paused_lanes or not pool.slots,
+            blocker=blocker,
             batch_size=0 if batch is None else batch.size,
         )
+
+    def _rate_kind(self, declared: Handler, rate: float) -> ObstacleKind:
+        """Return which of a handler's rate limits has the value `rate`."""
+        if rate == declared.max_rate:
+            return ObstacleKind.MAX_RATE
+        is_tuned = rate == (self._backlog.limits.rates or {}).get(declared.name)
+        return ObstacleKind.RATE_LIMIT if is_tuned else ObstacleKind.OUTAGE
 
     def snapshot(self, *, is_accepting: bool) -> Snapshot:
         """Return the current state. The cost grows only with the handlers that have tasks or a rate limit."""
@@ -170,7 +185,7 @@ class CapacityView:
                 # Keep isolated tasks unless they cannot start at all, as during a pause. Withdrawing them would be
                 # futile: the caller sees the room of the handler's usual pool, which these tasks do not use, and would
                 # offer them again immediately.
-                room = 0 if self.profile(queue.handler, queue.kind).is_blocked else queue.queued
+                room = 0 if self.profile(queue.handler, queue.kind).blocker else queue.queued
             else:
                 room = capacity.room(queue.handler, queue.kind)
                 capacity.reserve(queue.handler, queue.kind, min(room, queue.queued))
@@ -207,6 +222,11 @@ class CapacityView:
         return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), tokens=tokens, gathering={})
 
 
+@lru_cache(1000)
+def _adaptive(tasks: int, bottleneck: Bottleneck) -> Obstacle:
+    return Obstacle(ObstacleKind.ADAPTIVE_LIMIT, tasks, bottleneck.why)
+
+
 def _pool_state(pool: Pool) -> PoolState:
     """Describe a pool for a snapshot, counting only the slots that tasks can actually use.
 
@@ -237,4 +257,5 @@ def _pool_state(pool: Pool) -> PoolState:
         lent=pool.lent,
         is_shared=pool.shares_cores,
         is_starting=is_starting,
+        failure=pool.failure if pool.failed_starts and not ready_slots else "",
     )

@@ -464,7 +464,10 @@ class Scheduler:
 
     def snapshot(self) -> Snapshot:
         """Return the state from which other threads compute a `Capacity`."""
-        return self.view.snapshot(is_accepting=not (self._is_stopping or self._upkeep.pressure.is_short_of_memory))
+        pressure = self._upkeep.pressure
+        if pressure.is_short_of_memory:
+            return self.view.snapshot(is_accepting=False)._replace(memory_share=pressure.memory.share)
+        return self.view.snapshot(is_accepting=not self._is_stopping)
 
     def lanes(self) -> dict[Lane, LaneStatistics]:
         return lane_statistics(self.pools, self.backlog, self.labels, self.rooms())

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.node_state import LiveNodeState
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.permits import permits_table, waiters
@@ -29,11 +27,6 @@ def _note_the_time(self: Account, now: float, now_ms: int, send: Any = Account.n
     return send(self, now, now_ms)
 
 
-def _forget_paused_tenants(self: TaskQueues, refresh: Any = TaskQueues._refresh_rules) -> None:
-    refresh(self)
-    self._rules = replace(self._rules, paused_tenants=())
-
-
 EXCEEDED, LATE = "limit exceeded", "started late"
 LIMIT_MUTANTS = {
     "the-ledger-trusts-the-prediction": Mutant(
@@ -53,10 +46,7 @@ LIMIT_MUTANTS = {
     "patience-never-grows": Mutant((waiters, "PATIENCE_MAX_S", waiters.PATIENCE_S), LATE, limits.two_scarce_limits),
     "a-waiter-keeps-every-place": Mutant((waiters, "PATIENCE_S", 60.0), LATE, limits.waiting_for_another),
     "a-tenant-is-never-paused": Mutant(
-        [
-            (LiveNodeState, "is_paused", lambda self, queue: queue.handler in self.rules.paused),
-            (TaskQueues, "_refresh_rules", _forget_paused_tenants),
-        ],
+        (LiveNodeState, "is_paused", lambda self, queue: queue.handler in self.rules.paused),
         "stopped tenant",
         limits.sharing,
     ),

@@ -6,14 +6,15 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.node.dispatch import filling, lender, order_confirmation, upkeep
+from quorate.cluster.node.dispatch import lender, order_confirmation, upkeep
 from quorate.cluster.node.dispatch.delivery import Delivery
+from quorate.cluster.node.dispatch.holds import filling
+from quorate.cluster.node.dispatch.holds.this_node import InFlight
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Copy, Instruction
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.sweep import Sweep
-from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
 from quorate.cluster.node.ordering.key_list import KeyList
 from quorate.cluster.node.ordering.task_order import confirm
@@ -173,7 +174,7 @@ MUTANTS = LIFECYCLE_MUTANTS | {
     ),
     "a-batch-fills-under-its-claims": Mutant((filling, "GATHER_GAP_S", 60.0), "wrong outcome", scenario.large_batch),
     "one-handler-takes-all-bytes": Mutant(
-        (TaskQueues, "_bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
+        (InFlight, "bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
 }
 MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS

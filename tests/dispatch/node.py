@@ -15,6 +15,7 @@ from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.events import Event
 from quorate.cluster.node.lifecycle.instructions import Instruction
 from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
 from quorate.consensus import operations
@@ -63,13 +64,17 @@ class Node:
         self.inbox = Inbox(partial(self._turn_in, TURN_S))
         self.scanner, self.delayer = Scanner(world, self), Delayer(world, self)
         self.workers = Workers(world, self, is_special=is_special)
-        directory = SimpleNamespace(has_waiters=world.scenario.seed % 3 == 2, has=world.handlers.__contains__)
+        directory = SimpleNamespace(
+            has_waiters=world.scenario.seed % 3 == 2,
+            has=world.handlers.__contains__,
+            limits={name: {tuple(each.limits)} for name, each in world.handlers.items()},
+        )
         settings = SimpleNamespace(prefix=PREFIX, name=name, listen=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
         parts: dict[str, Any] = {
             "settings": settings,
             "ledger": self.keys,
             "executor": self.workers,
-            "limits": SimpleNamespace(rules=lambda: world.rules),
+            "limits": SimpleNamespace(rules=lambda: world.rules, state=LimitsState),
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT),
             "others": SimpleNamespace(directory=lambda: directory, are_upgraded=True),
         }
@@ -109,22 +114,26 @@ class Node:
         parts = {
             "tasks": len(tasks) or tasks.life.held_bytes or tasks._driver.starting,
             "executor": len(self.workers),
-            "in flight": queues._delivery.in_flight,
+            "in flight": queues._in_flight.tasks,
             "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,
             "held": len(queues._held) or queues._held.counts,
             "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._counts_by_order,
-            "lent": lender.keys or lender._loans,
-            "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered(),
+            "lent": lender.keys or lender._loans or lender._groups,
+            "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered() or borrower._kept,
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,
             "permits": len(self.flow._permits) or account._held or account._unconfirmed or bool(account),
             "limiting": list(limiting.waiters)
             or limiting.waiters.ready
             or limiting.waiters._by_subject
-            or limiting._paused,
-            "filling": queues._filling._batches or queues._filling._released,
+            or limiting._offered_until_s
+            or list(limiting.claimed)
+            or limiting.claimed.ready
+            or len(queues._pauses),
+            "filling": bool(queues._filling),
+            "reasons": queues.summary.reasons,
             "dispatcher": queues._dispatcher._queued,
         }
         return {name: part for name, part in parts.items() if part}

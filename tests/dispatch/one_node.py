@@ -24,7 +24,7 @@ from quorate.consensus import Outcome
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
-from quorate.executor import Batch, Limit
+from quorate.executor import Batch, Limit, Obstacle, ObstacleKind
 from tests.dispatch.kafka import TOPIC, Partition
 
 PARTITION = LogPartition(TOPIC, 0, 1)
@@ -39,6 +39,9 @@ class Capacity:
 
     def room(self, handler: str, kind: str) -> int:
         return max(0, self.free)
+
+    def obstacle(self, handler: str, kind: str) -> Obstacle | None:
+        return None if self.free > 0 else Obstacle(ObstacleKind.SLOTS, detail="io-short")
 
     def reserve(self, handler: str, kind: str, count: int) -> None:
         self.free -= count
@@ -75,7 +78,7 @@ class Reads(KeyReads):
 
 @dataclass
 class State:
-    """The `NodeState` of a node that has every handler that was not renamed."""
+    """The `NodeState` of a node that has every handler that is not `absent` or renamed."""
 
     rules: OperatorRules = field(default_factory=OperatorRules)
     orders: OrderTable = field(default_factory=OrderTable)
@@ -87,7 +90,31 @@ class State:
     limits_by_handler: dict[str, list[Limit]] = field(default_factory=dict)
     permits: TaskPermits = field(default_factory=lambda: TaskPermits(Account(PermitsTable())))
     address: str = "here"
+    name: str = "n1"
     are_upgraded: bool = True
+    is_drained: bool = False
+    is_connected: bool = True
+    absent: set[str] = field(default_factory=set)
+    are_limits_known: bool = True
+    settles_s: float = 0.0
+
+    def knows_limits(self, handler: str) -> bool:
+        return self.are_limits_known
+
+    def limit(self, kind: object, handler: str) -> None:
+        return None
+
+    def capacity(self) -> Capacity:
+        return Capacity(1)
+
+    def settle_s(self, envelope: Envelope) -> float:
+        return self.settles_s
+
+    def waiting_in_flight(self) -> list[Any]:
+        return []
+
+    def lane(self, queue: QueueId) -> str:
+        return "io-short"
 
     def limits(self, handler: str) -> list[Limit]:
         return self.limits_by_handler.get(handler, [])
@@ -105,10 +132,11 @@ class State:
         return ["peer"]
 
     def is_paused(self, queue: QueueId) -> bool:
-        return queue.handler in self.rules.paused or queue.kind in self.paused_kinds
+        rules = self.rules
+        return queue.handler in rules.paused or queue.tenant in rules.paused_tenants or queue.kind in self.paused_kinds
 
     def can_run(self, queue: QueueId) -> bool:
-        return bool(queue.handler) and queue.handler not in self.rules.renames
+        return bool(queue.handler) and queue.handler not in {*self.rules.renames, *self.absent}
 
     def rename(self, queue: QueueId) -> tuple[Rename, str] | None:
         return (self.rules.renames[queue.handler], queue.lane) if queue.handler in self.rules.renames else None

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from quorate.cluster.node.dispatch import index, overflow, partition, review, sweep, upkeep
+from quorate.cluster.node.dispatch import index, lender, overflow, partition, review, sweep, upkeep
 from quorate.cluster.node.flow import flow_thread, tasks_in_flight
 from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep
@@ -27,6 +27,7 @@ from tests.dispatch.world import World
 THRESHOLDS = (
     (sweep, "COPY_AFTER", ((500, 0.4),)),
     (sweep, "NEWEST_KEPT", 1),
+    (lender, "OFFERS_PER_HANDLER", 16),
     (overflow, "UNSERVED_MAX", 1),
     (review, "VISITS_PER_STEP", 5),
     (upkeep, "CHECKPOINTED_QUEUES_MAX", 5),

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
-from quorate.cluster.node.dispatch import filling
+from quorate.cluster.node.dispatch.holds import filling
 from quorate.executor import Answer, Executor, Fault, Outcome, Status, Task, encode_value, owner_commands, owner_thread
 from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.ipc.slot_table import LEASE_MARGIN_S

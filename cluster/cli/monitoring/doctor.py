@@ -19,7 +19,7 @@ from quorate.cluster.values.views import MachineView
 
 @with_client
 def doctor(client: Client, json_output: JsonOption = False) -> None:
-    """Diagnose problems with nodes, settings, Kafka, clocks, disks, certificates and system limits.
+    """Diagnose problems with nodes, queues, settings, Kafka, clocks, disks, certificates and system limits.
 
     Only the nodes at the given addresses are checked, so list them all. For a node that does not start, run
     `quorate node --check` with its settings. Exits with status 1 if there is an error.
@@ -31,7 +31,11 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
             "settings"
         )
     machines = client.machines()
-    print_findings(diagnose(nodes, machines, datetime.now(UTC)), machines, json_output=json_output)
+    try:
+        queues = client.queues().queues
+    except Unavailable:  # no node is ready, which the other findings explain
+        queues = ()
+    print_findings(diagnose(nodes, machines, datetime.now(UTC), queues), machines, json_output=json_output)
 
 
 def print_findings(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_output: bool) -> None:

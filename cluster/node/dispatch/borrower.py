@@ -70,13 +70,31 @@ class Borrower:
         self.woken: dict[QueueId, None] = {}
         self._offers: dict[str, dict[QueueId, int]] = {}  # task counts by peer and queue
         self._offered_at_s: dict[str, float] = {}
+        self._kept: dict[QueueId, str] = {}  # the owner of each queue that can be asked for without an offer
         self._loans: dict[int, _OpenLoan] = {}
         self._unreported: dict[int, None] = {}  # the numbers of the loans with offsets settled since the last report
         self._numbers = count(first_number)
         self._next_status_s = 0.0
 
     def offered_in(self, queue: QueueId) -> int:
-        return sum([offers.get(queue, 0) for offers in self._offers.values()])
+        return sum([offers.get(queue, 0) for offers in self._offers.values()]) or int(queue in self._kept)
+
+    def offered_queues(self) -> list[QueueId]:
+        return [*(queue for offers in self._offers.values() for queue, tasks in offers.items() if tasks), *self._kept]
+
+    def keep(self, queue: QueueId, origin: RecordOrigin | None) -> None:
+        """Treat a queue as offered until `forget` is called, because one of its tasks has a place in a limit's line.
+
+        `origin` is where that task came from, if it has been read.
+        """
+        if origin is None:
+            if peer := next((peer for peer, offers in self._offers.items() if offers.get(queue)), None):
+                self._kept.setdefault(queue, peer)
+        elif origin.source is Source.LOAN:
+            self._kept[queue] = self._loans[origin.assignment].peer
+
+    def forget(self, queue: QueueId) -> None:
+        self._kept.pop(queue, None)
 
     def has_asked_for(self, queue: QueueId) -> bool:
         return any(ask.queue == queue for _, ask, _ in self.asks.values())
@@ -98,23 +116,20 @@ class Borrower:
         self.woken |= dict.fromkeys(self._offers[peer])
 
     def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
-        """Request up to `tasks` tasks from the node that offers the most of this queue.
+        """Request up to `tasks` tasks from the node that offers the most of this queue, or for which it is kept.
 
         Return the number requested and the message to send, or None if no node can be asked.
         """
         pending = Counter(peer for peer, _, _ in self.asks.values())
-        offered, peer = max(
-            (
-                (offers.get(queue, 0), peer)
-                for peer, offers in self._offers.items()
-                if pending[peer] < ASKS_PER_PEER_MAX
-            ),
-            default=(0, ""),
-        )
+        choices = [(offers.get(queue, 0), peer) for peer, offers in self._offers.items()]
+        if (owner := self._kept.get(queue)) is not None:
+            choices = [(max(1, self._offers.get(owner, {}).get(queue, 0)), owner)]
+        offered, peer = max((each for each in choices if pending[each[1]] < ASKS_PER_PEER_MAX), default=(0, ""))
         if not offered:
             return None
         ask = Ask(next(self._numbers), queue, min(tasks, offered))
-        self._offers[peer][queue] -= ask.tasks
+        if self._offers.get(peer, {}).get(queue):
+            self._offers[peer][queue] -= ask.tasks
         self.asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
         return ask.tasks, Send(peer, encode_message(ask))
 
@@ -130,7 +145,8 @@ class Borrower:
         else:
             ask = None
         if ask is not None and peer in self._offers:
-            self._offers[peer][ask.queue] = loan.remaining
+            if ask.queue in self._offers[peer]:
+                self._offers[peer][ask.queue] = loan.remaining
             self.woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
         if loan.offsets:
             self._loans[loan.number] = _OpenLoan(peer, len(loan.offsets))
@@ -151,6 +167,8 @@ class Borrower:
         for peer in (*silent, *(peer for peer, _, _ in late)):
             self._offers.pop(peer, None)
             self._offered_at_s.pop(peer, None)
+        for _, ask, _ in late:
+            self.forget(ask.queue)
         return [ask for _, ask, _ in late]
 
     def report(self, now: float) -> list[Send]:

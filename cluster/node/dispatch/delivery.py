@@ -8,23 +8,25 @@ therefore looks up the task's key in the ledger:
   call such a record "parked".
 - Otherwise the record is admitted.
 
-A task with named limits gets its permit before that (`limiting.py`).
+An admitted task with named limits then needs a permit (`holds/limiting.py`). One that will first wait for its check, or
+will not run at all, is delivered without the permit, and asks for it if it comes to a run.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 
 from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
+from quorate.cluster.node.dispatch.holds.limiting import Limiting, envelope_or_none
+from quorate.cluster.node.dispatch.holds.this_node import InFlight
 from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Ledger, NodeState, TierResult
+from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Ledger, NodeState, Permit, TierResult
 from quorate.cluster.node.dispatch.lender import Lender
-from quorate.cluster.node.dispatch.limiting import Limiting
-from quorate.cluster.node.dispatch.sweep import Sweep
+from quorate.cluster.node.dispatch.sweep import Sweep, may_have_run
 from quorate.cluster.node.permits.account import Take
-from quorate.cluster.values.formats.envelope import keys_or_zeros
+from quorate.cluster.node.retries.retry_record import suspicion_of
+from quorate.cluster.values.formats.envelope import keys_or_zeros, retried_keys_of
 from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
@@ -35,7 +37,7 @@ class Delivery:
     """The last step of dispatching, for records from the index, from loans and from the delay tiers.
 
     Attributes:
-        in_flight: The number of tasks in flight, by handler.
+        in_flight: Counts the tasks in flight.
         out: The instructions that the caller has not taken yet.
     """
 
@@ -52,34 +54,73 @@ class Delivery:
     ) -> None:
         self._index, self._held, self._borrower, self._lender = index, held, borrower, lender
         self._limiting, self._sweep, self._ledger, self._node = limiting, sweep, ledger, node
-        self.in_flight: Counter[str] = Counter()
+        self.in_flight = InFlight(node)
         self.out: list[Instruction] = []
 
     def start(self, records: RawRecords, now: float, wall_ms: int) -> int:
         """Deliver records or request their permits. Return for how many that was possible."""
         if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
             return len(self._deliver(records, must_claim=False))
-        count = self._limiting.request(records, now, wall_ms)
-        self.put_back(records, count, now)
-        return count
+        records, keys, claims = self.admit(records, is_lending=False)
+        queue, deferred, limited, seen = records.origin.queue, list[int](), list[int](), set[int]()
+        free = self._hold_busy(records, keys)
+        for at in free:
+            if keys[at] not in seen:  # a key has one permit at a time, so its other records wait again
+                is_deferred = self._cannot_run_yet(queue, records.values[at], claims.get(keys[at]), wall_ms)
+                (deferred if is_deferred else limited).append(at)
+            seen.add(keys[at])
+        requested = limited[: self._limiting.request(records.only(limited), now, wall_ms)] if limited else []
+        if not limited:
+            self._limiting.needed_no_permit(queue)
+        self.put_back(records.only(sorted(set(free).difference(deferred, requested))), 0, now)
+        for at in deferred:
+            self._node.permits.defer(records.origin, records.offsets[at], keys[at])
+        self._send(records.only(deferred), claims, must_claim=True)
+        return len(deferred) + len(requested)
 
     def start_granted(self, take: Take, granted: int, now: float, *, may_run: bool) -> None:
         """Deliver the first `granted` tasks of a request with their permits, and refund those that cannot start."""
         records, origin, permits = take.records, take.records.origin, self._node.permits
-        partition = self._index.partitions.get(origin.assignment)
-        is_ours = origin.source is Source.LOAN or (partition is not None and not partition.is_leaving)
-        count = granted if is_ours and may_run else 0
-        self.put_back(records, count, now)
-        keys = keys_or_zeros(records.keys[:count])
-        busy = {at for at, key in enumerate(keys) if key in self._node.in_flight or key in permits}
-        self._hold(origin, [(keys[at], records.offsets[at]) for at in sorted(busy)])
-        free = records.only([at for at in range(count) if at not in busy])
-        delivered = set(self._deliver(free, must_claim=any(not need.limit.per for need in take.needs)))
+        keys = keys_or_zeros(records.keys)
+        if take.is_claimed:
+            is_awaited = permits.is_awaited(origin, records.offsets[0])
+            permitted = set(records.offsets[: granted if is_awaited and may_run else 0])
+            if permitted:
+                self._limiting.claimed.remove(origin, permitted)
+                self.out.append(Permit(keys))
+            elif is_awaited:
+                self._limiting.claimed.add(records, is_first=True)
+        else:
+            partition = self._index.partitions.get(origin.assignment)
+            is_ours = origin.source is Source.LOAN or (partition is not None and not partition.is_leaving)
+            count = granted if is_ours and may_run else 0
+            self.put_back(records, count, now)
+            free = records.only(self._hold_busy(records, keys[:count]))
+            permitted = set(self._deliver(free, must_claim=any(not need.limit.per for need in take.needs)))
         for at, offset in enumerate(records.offsets[:granted]):
-            if offset in delivered:
+            if offset in permitted:
                 permits.issue(origin, offset, keys[at], take.costs[at], take.needs)
             else:
                 permits.refund(take.costs[at], take.needs)
+
+    def _hold_busy(self, records: RawRecords, keys: Sequence[int]) -> list[int]:
+        """Hold those of the first records whose `keys` are in flight here, and return the positions of the others."""
+        busy = {at for at, key in enumerate(keys) if key in self._node.in_flight or key in self._node.permits}
+        self._hold(records.origin, [(keys[at], records.offsets[at]) for at in sorted(busy)])
+        return [at for at in range(len(keys)) if at not in busy]
+
+    def _cannot_run_yet(self, queue: QueueId, value: bytes, claim: Claim | None, wall_ms: int) -> bool:
+        """Return whether a task will first wait for its check, or will end without a run.
+
+        A suspect gets its permit first all the same. Otherwise it would hold up the node's other suspects while it
+        waits for a limit.
+        """
+        if (envelope := envelope_or_none(value)) is None:
+            return False
+        if self._limiting.is_over(queue, envelope, wall_ms):
+            return True
+        is_repeated = bool(envelope.after or may_have_run(claim) or retried_keys_of(envelope.options))
+        return is_repeated and self._node.settle_s(envelope) > 0 and not suspicion_of(envelope.options).group
 
     def put_back(self, records: RawRecords, first: int, now: float) -> None:
         """Let the records from position `first` on wait again, in the index or on the node that lent them."""
@@ -91,20 +132,25 @@ class Delivery:
             self._index.restore(origin, group, now)
 
     def _deliver(self, records: RawRecords, *, must_claim: bool) -> Sequence[int]:
-        """Deliver the records that pass `admit`, and return their offsets.
+        """Deliver the records that pass `admit`, and return their offsets."""
+        records, _, claims = self.admit(records, is_lending=False)
+        self._send(records, claims, must_claim=must_claim)
+        return records.offsets
+
+    def _send(self, records: RawRecords, claims: dict[int, Claim], *, must_claim: bool) -> None:
+        """Deliver admitted records.
 
         If a task that must run in order or under a concurrency limit kept running on a node that was cut off, another
         node could start the next one too early. So it is *claimed*, and a node stops its claimed tasks if it loses its
         lease.
         """
-        records, _, claims = self.admit(records, is_lending=False)
         queue = records.origin.queue
         if records.offsets:
             if must_claim or queue.ordered:
                 records = records._replace(must_claim=True)
-            self.count_in_flight(queue, len(records.offsets))
+            self.count_suspects(records)
+            self.in_flight.count(queue, len(records.offsets))
             self.out.append(Deliver(records, claims))
-        return records.offsets
 
     def admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
         """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims.
@@ -130,15 +176,16 @@ class Delivery:
             )
             positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in to_hold]
             records, keys = records.only(positions), [keys[at] for at in positions]
-        if (
-            records.suspect_below
-            and origin.source is Source.INDEX
-            and (subqueue := self._index.subqueue(origin)) is not None
-        ):
-            # The partition's previous owner died, and may have been running the first tasks of each queue. These
-            # *suspects* must be claimed. Count them down, so that the tasks after them can run without a claim.
-            subqueue.suspects -= len(keys)
         return records, keys, claims
+
+    def count_suspects(self, records: RawRecords) -> None:
+        """Count down the *suspects* among records that are delivered or lent, so that later tasks need no claim.
+
+        Suspects are the first tasks of each queue after a partition's owner has died, as it may have been running them.
+        """
+        is_own = records.suspect_below and records.origin.source is Source.INDEX
+        if is_own and (subqueue := self._index.subqueue(records.origin)) is not None:
+            subqueue.suspects -= len(records.offsets)
 
     def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
         """Hold `(key, offset)` pairs outside their queue. Borrowed and delayed records return to their source."""
@@ -161,14 +208,9 @@ class Delivery:
             case Source.TIER:
                 self.out.append(TierResult(origin, offsets, is_finished, was_dispatched=True))
 
-    def count_in_flight(self, queue: QueueId, change: int) -> None:
-        """Adjust the number of tasks in flight for the queue's handler."""
-        self.in_flight[queue.handler] += change
-        if not self.in_flight[queue.handler]:
-            del self.in_flight[queue.handler]
-
     def leave_flight(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         """Stop counting delivered records that were completed or given back, and forget their permits."""
-        self.count_in_flight(origin.queue, -len(offsets))
+        self.in_flight.count(origin.queue, -len(offsets))
         if self._node.permits:
+            self._limiting.claimed.remove(origin, offsets)
             self._node.permits.settled(origin, offsets)

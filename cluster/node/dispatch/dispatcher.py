@@ -18,9 +18,9 @@ of their own, such as a pause or a limit, are *set aside*. Each round looks at a
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Container, Hashable
 from dataclasses import dataclass, field
-from heapq import heappop, heappush, heapreplace
+from heapq import heappop, heappush, heapreplace, nlargest
 from itertools import count
 from typing import NamedTuple
 
@@ -33,6 +33,7 @@ LEVELS = {priority: level for level, priority in enumerate(QUEUES)}
 LOWER_SHARE = 1 / 8  # the worker time that a waiting lower priority earns per second that a higher one uses
 QUANTUM_S = 0.002  # the worker time that one queue gets before its competitors are considered again
 RECHECKS_MAX = 64  # candidates that were set aside, per round
+DEBTORS_MAX = 256  # tenants without tasks whose worker time is remembered, per handler and priority
 DEFERRED = -1  # returned by `take`: the queue must wait, and the caller will start one of its tasks by itself
 
 MayRun = Callable[[QueueId], bool]
@@ -57,6 +58,15 @@ class _WorkerTime:
     def charge(self, name: str, work_s: float) -> None:
         self.clock_s = self.start_s(name)
         self.used_s[name] = self.clock_s + work_s
+
+    def prune(self, active: Container[str]) -> None:
+        """Forget the names that are not `active`, except for those that are furthest ahead of the clock.
+
+        A borrower is offered only some of the tenants at a time, and must not forgive the others their long tasks.
+        """
+        ahead = (name for name, used_s in self.used_s.items() if used_s > self.clock_s and name not in active)
+        debtors = set(nlargest(DEBTORS_MAX, ahead, key=self.used_s.__getitem__))
+        self.used_s = {name: used_s for name, used_s in self.used_s.items() if name in active or name in debtors}
 
 
 @dataclass(slots=True, eq=False)
@@ -155,8 +165,8 @@ class Dispatcher:
     def correct(self, queue: QueueId, extra_s: float) -> None:
         """Correct a tenant's charge after a task has run. `extra_s` is the actual run time minus the expected one."""
         tenants = self._tenants.get((queue.handler, queue.priority))
-        if tenants is not None and queue.tenant in tenants.used_s:
-            tenants.used_s[queue.tenant] += extra_s
+        if tenants is not None and (extra_s > 0 or queue.tenant in tenants.used_s):
+            tenants.used_s[queue.tenant] = tenants.used_s.get(queue.tenant, tenants.clock_s) + extra_s
 
     def run(self, slots: Slots, may_run: MayRun, take: Take) -> None:
         """Fill the executor's free slots. `take(queue, count)` starts up to `count` tasks and returns how many.
@@ -189,7 +199,7 @@ class Dispatcher:
             active.setdefault((queue.handler, queue.priority), set()).add(queue.tenant)
         self._tenants = {name: usage for name, usage in self._tenants.items() if name in active}
         for name, usage in self._tenants.items():
-            usage.used_s = {tenant: used_s for tenant, used_s in usage.used_s.items() if tenant in active[name]}
+            usage.prune(active[name])
         for group in self._groups.values():
             group.lines.clear()
         if not self._queued:

@@ -6,18 +6,21 @@ out. It reads the node's state through the three protocols at the end of this mo
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Hashable, Mapping, Sequence
+from collections.abc import Collection, Container, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Waiting
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.consensus import Claim, SessionView
-from quorate.executor import Batch, Limit
+from quorate.executor import Batch, Limit, Obstacle
 
 # Identifies one period of owning a partition, or one batch of tasks that another node has lent to this node.
 AssignmentId = tuple[Source, int]
@@ -81,6 +84,19 @@ class RequestPermits(NamedTuple):
     command: list[Any]
 
 
+class Permit(NamedTuple):
+    """Let these claimed tasks run, because they now have their permits. This answers `TaskQueues.await_permits`."""
+
+    keys: Sequence[int]
+
+
+class Withdraw(NamedTuple):
+    """These claimed tasks will get no permit here. Give them back, or end them if they have expired."""
+
+    keys: Sequence[int]
+    has_expired: bool = False
+
+
 class TierResult(NamedTuple):
     """Tell the consumer of a delay topic what happened to the tasks that it passed to `TaskQueues.offer_due`.
 
@@ -105,7 +121,20 @@ class Vanished(NamedTuple):
     tasks: int
 
 
-Effect = Discard | Copy | Revoke | Send | Propose | RequestPermits | TierResult | Vanished | Reread | Progress
+Effect = (
+    Discard
+    | Copy
+    | Revoke
+    | Send
+    | Propose
+    | RequestPermits
+    | Permit
+    | Withdraw
+    | TierResult
+    | Vanished
+    | Reread
+    | Progress
+)
 Instruction = Deliver | Effect
 
 
@@ -131,6 +160,9 @@ class Slots(Protocol):
 
     def room(self, handler: str, kind: str) -> int:
         """Return how many more tasks could start now."""
+
+    def obstacle(self, handler: str, kind: str) -> Obstacle | None:
+        """Return why no more tasks could start now, if that is so."""
 
     def reserve(self, handler: str, kind: str, count: int) -> None:
         """Subtract tasks that are about to start from the free capacity."""
@@ -169,6 +201,17 @@ class NodeState(Protocol):
         """The address by which the other nodes know this one."""
 
     @property
+    def name(self) -> str: ...
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether an operator has drained the node, or it is shutting down."""
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the local replica of the ledger is current."""
+
+    @property
     def permits(self) -> TaskPermits: ...
 
     @property
@@ -183,7 +226,21 @@ class NodeState(Protocol):
         """Return the handler's `batch` option, if this node has the handler."""
 
     def limits(self, handler: str) -> Sequence[Limit]:
-        """Return the handler's `limits` option, or nothing if this node does not have the handler."""
+        """Return the handler's `limits` option, from another node if this one does not have the handler."""
+
+    def knows_limits(self, handler: str) -> bool:
+        """Return whether all other nodes that have the handler are known to declare just these `limits`."""
+
+    def limit(self, kind: Kind, handler: str) -> int | None:
+        """Return the value of an operator's limit on the handler, if it is set."""
+
+    def capacity(self) -> Slots: ...
+
+    def settle_s(self, envelope: Envelope) -> float:
+        """Return how long the task would wait for its check, if an earlier attempt may have taken effect."""
+
+    def waiting_in_flight(self) -> Iterable[Waiting]:
+        """Return the tasks in flight that wait for their check or for their turn as suspects."""
 
     def may_use_permits(self) -> bool:
         """Return False while the cluster has nodes that are too old for the permits table."""
@@ -195,6 +252,9 @@ class NodeState(Protocol):
         """Return the addresses of the connected nodes."""
 
     def is_paused(self, queue: QueueId) -> bool: ...
+
+    def lane(self, queue: QueueId) -> str:
+        """Return the lane in which the queue's tasks would run now."""
 
     def can_run(self, queue: QueueId) -> bool:
         """Return whether this node has the queue's handler, in a version that should take its tasks."""

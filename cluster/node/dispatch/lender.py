@@ -13,11 +13,11 @@ executed.
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection, Container, Sequence
+from collections import Counter, OrderedDict
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 
+from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Send
 from quorate.cluster.node.dispatch.loan_messages import (
@@ -31,12 +31,14 @@ from quorate.cluster.node.dispatch.loan_messages import (
     encode_message,
 )
 from quorate.cluster.values.formats.log_record import header_of
-from quorate.cluster.values.log.queues import UNREADABLE, QueueId
+from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
+from quorate.cluster.values.log.reasons import Reach
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 OFFER_INTERVAL_S = 0.005  # the least time between two examinations of the queues for tasks to offer
 OFFER_INTERVAL_S_PER_QUEUE = 0.0001  # added to the interval for each queue that has waiting tasks
-OFFERS_PER_HANDLER = 16  # queues offered per handler and priority; further ones take turns
+OFFERS_PER_HANDLER = 64  # queues offered per handler, kind and priority; a queue goes to the back after each loan
+EXAMINED_MAX = 1000  # queues that one examination may find to be empty or held back
 OFFERS_BYTES_MAX = 32 << 10
 LOAN_TASKS_MAX = 500  # per loan; the caller of `lend` applies this limit and the next
 LOAN_BYTES = 64 << 10  # the approximate size limit of one loan
@@ -64,16 +66,17 @@ class Lender:
     """Offers this node's waiting tasks, and tracks each loan until its tasks are finished or taken back.
 
     Tasks finish in two steps. `receive` notes those that a `Settle` message reports as finished. The periodic `settle`
-    method later removes them from the index. The queues in `withheld` are not offered, because they
-    wait for a batch to fill or for a tenant's limit.
+    method later removes them from the index. The queues that one of `holds` withholds are not offered.
 
     Attributes:
         keys: For each key that is currently lent, the number of its Kafka records in open loans. A task can have
             several records.
     """
 
-    def __init__(self, index: Index, ledger: Ledger, node: NodeState, *withheld: Container[QueueId]) -> None:
-        self._index, self._ledger, self._node, self._withheld = index, ledger, node, withheld
+    def __init__(self, index: Index, ledger: Ledger, node: NodeState, holds: Sequence[Hold]) -> None:
+        self._index, self._ledger, self._node, self._holds = index, ledger, node, holds
+        # The queues that may have tasks to offer, in the order of their turns. A borrower treats a group's alike.
+        self._groups: dict[Hashable, OrderedDict[QueueId, None]] = {}
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
         self.keys: Counter[int] = Counter()
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
@@ -99,7 +102,19 @@ class Lender:
     def has_lent(self, peer: str, number: int) -> bool:
         return (peer, number) in self._loans
 
-    def offer(self, now: float, *, may_lend: bool) -> list[Send]:
+    def wake(self, queues: Iterable[QueueId]) -> None:
+        """Add queues that may have tasks to offer."""
+        for queue in queues:
+            if queue.tenant != OVERFLOW and queue != UNREADABLE:
+                self._group(queue)[queue] = None
+
+    def prune(self) -> None:
+        """Forget the queues without waiting tasks."""
+        waiting_in = self._index.waiting_in
+        groups = {name: OrderedDict.fromkeys(filter(waiting_in, group)) for name, group in self._groups.items()}
+        self._groups = {name: group for name, group in groups.items() if group}
+
+    def offer(self, now: float, wall_ms: int, *, may_lend: bool) -> list[Send]:
         """Return the `Offers` to send to the other nodes now, if any.
 
         The queues are examined at most once per interval. This node gets the first chance to run its own tasks, so a
@@ -121,14 +136,14 @@ class Lender:
             return []
         peers = self._node.peers()
         is_repeat_due = now >= self._next_repeat_s
-        waiting = self._queues_to_offer(rotate=is_repeat_due) if peers else {}
+        waiting, is_cut_short = self._queues_to_offer(now, wall_ms, rotate=is_repeat_due) if peers else ({}, False)
         offers = {
             queue: task_count
             for queue, task_count in waiting.items()
             if queue in self._previously_waiting or not self._node.can_run(queue)
         }
         self._previously_waiting = waiting
-        self._has_unoffered = len(offers) < len(waiting)
+        self._has_unoffered = is_cut_short or len(offers) < len(waiting)
         self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
@@ -139,15 +154,16 @@ class Lender:
         data = encode_message(Offers(list(offers.items())))
         return [Send(peer, data) for peer in peers]
 
-    def lend(self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float) -> Send:
+    def lend(
+        self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float, *, may_lend: bool
+    ) -> Send:
         """Answer `ask` with a loan of `records`, which the caller took from the index. `keys` are their task IDs."""
         if records is None or not keys:
             self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
-            return Send(peer, encode_message(Loan(ask.number, remaining=0)))
+            is_pending = may_lend and self._index.waiting_in(ask.queue) > 0
+            return Send(peer, encode_message(Loan(ask.number, remaining=0, is_pending=is_pending)))
         origin = records.origin
-        # Move the queue behind the others of its handler and priority, so that those are offered first.
-        group = self._index.queues[ask.queue.handler, ask.queue.priority]
-        group[ask.queue] = group.pop(ask.queue)
+        self._move(ask.queue, to_back=True)
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self.keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
@@ -205,6 +221,8 @@ class Lender:
         self._index.give_back(open_loan.origin, list(keys), must_claim=True)
         if keys and (subqueue := self._index.subqueue(open_loan.origin)) is not None:
             self._index.to_prefetch.add(subqueue)  # or the next loan would overtake them
+            self.wake([open_loan.origin.queue])
+            self._move(open_loan.origin.queue, to_back=False)  # it has not had its turn
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:
@@ -214,30 +232,56 @@ class Lender:
             if not self.keys[key]:
                 del self.keys[key]
 
-    def _queues_to_offer(self, *, rotate: bool) -> dict[QueueId, int]:
-        """Return the queues to offer, with their numbers of waiting tasks.
+    def _group(self, queue: QueueId) -> OrderedDict[QueueId, None]:
+        name = queue.handler, queue.kind, queue.priority, queue.call
+        return self._groups.get(name) or self._groups.setdefault(name, OrderedDict())
 
-        One message cannot list all queues. `rotate` moves those that it lists to the back, so that others come next.
+    def _move(self, queue: QueueId, *, to_back: bool) -> None:
+        if queue in (group := self._group(queue)):
+            group.move_to_end(queue, last=to_back)
+
+    def _queues_to_offer(self, now: float, wall_ms: int, *, rotate: bool) -> tuple[dict[QueueId, int], bool]:
+        """Return the queues to offer with their numbers of waiting tasks, and whether the search was cut short.
+
+        One message cannot list all groups. `rotate` moves those that it lists to the back, so that others come next.
         """
         found: dict[QueueId, int] = {}
-        # The index groups its queues by handler and priority. `UNREADABLE` has the records that are not tasks.
-        groups = self._index.queues
-        bytes_left = OFFERS_BYTES_MAX
-        for handler_and_priority, group in list(groups.items()):
-            for queue in list(islice(group, OFFERS_PER_HANDLER)):
-                is_withheld = any(queue in each for each in self._withheld)
-                is_excluded = queue == UNREADABLE or self._node.is_paused(queue) or is_withheld
-                task_count = 0 if is_excluded else self._index.waiting_in(queue)
-                if task_count:
-                    found[queue] = task_count
-                    bytes_left -= len(header_of(queue)) + 5  # its approximate size in the message
-                if rotate or not task_count:
-                    group[queue] = group.pop(queue)  # move it to the back
-            if rotate:
-                groups[handler_and_priority] = groups.pop(handler_and_priority)
+        bytes_left, examined_left = OFFERS_BYTES_MAX, EXAMINED_MAX
+        for name, group in list(self._groups.items()):
+            offered, dropped = self._examine(group, examined_left, now, wall_ms)
+            found |= offered
+            for queue in dropped:
+                del group[queue]
+            if rotate and offered:
+                self._groups[name] = self._groups.pop(name)
+                if not self._node.knows_limits(next(iter(offered)).handler):  # a borrower may refuse just these tenants
+                    for queue in offered:
+                        group.move_to_end(queue)
+            bytes_left -= sum(len(header_of(queue)) + 5 for queue in offered)  # their approximate size in the message
+            examined_left = max(0, examined_left - len(dropped))
             if bytes_left < 0:
                 break
-        return found
+        return found, not examined_left
+
+    def _examine(
+        self, group: Iterable[QueueId], dropped_max: int, now: float, wall_ms: int
+    ) -> tuple[dict[QueueId, int], list[QueueId]]:
+        """Return a group's first queues to offer, and those to forget until they are woken."""
+        offered: dict[QueueId, int] = {}
+        dropped: list[QueueId] = []
+        for queue in group:
+            tasks = self._index.waiting_in(queue)
+            reasons = (hold.withholds(queue, now, wall_ms) for hold in self._holds)
+            reason = next(filter(None, reasons), None) if tasks else None
+            if tasks and reason is None:
+                offered[queue] = tasks
+            elif (reason is None or reason.cause.reach is Reach.TENANT) and len(dropped) < dropped_max:
+                dropped.append(queue)
+            else:
+                break
+            if len(offered) >= OFFERS_PER_HANDLER:
+                break
+        return offered, dropped
 
 
 def unrecorded(ledger: Ledger, keys: Sequence[int]) -> set[int]:

@@ -44,7 +44,7 @@ class Loan(NamedTuple):
     the Kafka records of the lent tasks. If `values` is empty, the borrower reads the records from Kafka.
 
     Tasks below the offset `suspect_below` may have been running when a previous owner died. `waited_ms` is how long ago
-    the first task was stored.
+    the first task was stored. An empty loan `is_pending` if the owner is still reading the queue's tasks from Kafka.
     """
 
     number: int
@@ -56,6 +56,7 @@ class Loan(NamedTuple):
     values: Sequence[bytes] = ()
     suspect_below: int = 0
     waited_ms: int = 0
+    is_pending: bool = False
 
 
 class Settle(NamedTuple):
@@ -94,11 +95,25 @@ def _message(fields: Any) -> Message | None:
             return Offers(offers) if _are_counts([tasks for _, tasks in offers]) else None
         case ["Ask", int(number), queue, int(tasks), *_] if tasks > 0:
             return Ask(number, decode_queue(queue), tasks)
-        case ["Loan", number, remaining, str(topic), partition, offsets, list(keys), list(values), below, waited, *_]:
+        case [
+            "Loan",
+            number,
+            remaining,
+            str(topic),
+            partition,
+            offsets,
+            list(keys),
+            list(values),
+            below,
+            waited,
+            *more,
+        ]:
             has_valid_numbers = _are_counts(offsets) and _are_counts([number, remaining, partition, below, waited])
             is_complete = has_valid_numbers and len(keys) == len(offsets) and len(values) in (0, len(keys))
             if is_complete and offsets == sorted(set(offsets)) and {*map(type, keys + values)} <= {bytes}:
-                return Loan(number, remaining, topic, partition, offsets, keys, values, below, waited)
+                return Loan(
+                    number, remaining, topic, partition, offsets, keys, values, below, waited, more[:1] == [True]
+                )
         case ["Settle", int(number), finished, returned, *_] if _are_counts(finished) and _are_counts(returned):
             return Settle(number, finished, returned)
         case ["Holding", numbers, *_] if _are_counts(numbers):

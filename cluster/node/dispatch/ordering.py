@@ -40,8 +40,10 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, keys_or_zeros
 from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
+EARLIER_TASKS = Reason(Cause.ORDER, "waiting for earlier tasks with the same order key or debounce key")
 LOOKAHEAD = 500  # records to take at a time while none of them may start
 POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
 # Each order with waiting records lengthens the poll interval, and more so if every poll must look up its head again.

@@ -374,9 +374,9 @@ class Sweep:
         header = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None))
         values: list[bytes] = []
         for key, value in zip(group.keys, group.values, strict=True):
-            may_have_run = _may_have_run(claims.get(decode_key(key)))
+            has_run = may_have_run(claims.get(decode_key(key)))
             values.append(
-                header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=may_have_run)
+                header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=has_run)
             )
         self.counters["parked_renamed"] += len(values)
         self.copies_in_flight.setdefault(subqueue.origin.assignment, BitMap64()).update(group.offsets)
@@ -392,7 +392,7 @@ def _is_task(value: bytes) -> bool:
     return True
 
 
-def _may_have_run(claim: Claim | None) -> bool:
+def may_have_run(claim: Claim | None) -> bool:
     """Return whether an attempt may have started, given the key's latest claim."""
     if claim is None:
         return False

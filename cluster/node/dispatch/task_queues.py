@@ -11,13 +11,15 @@ again.
 Tasks also arrive from two other sources. Delayed tasks come from a delay topic when they are due. And a node with free
 workers can ask another node for some of its waiting tasks, which it receives as a *loan*.
 
+Everything that can keep a queue from starting is a *hold* (`holds/`), which also records why.
+
 Before a record is delivered or lent, `delivery.py` checks it against the ledger and obtains its permit.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import assert_never
@@ -26,8 +28,14 @@ from quorate.cluster.node.dispatch import loan_messages as loans
 from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
-from quorate.cluster.node.dispatch.filling import Filling
 from quorate.cluster.node.dispatch.held import HeldRecords
+from quorate.cluster.node.dispatch.holds.filling import Filling
+from quorate.cluster.node.dispatch.holds.hold import Hold
+from quorate.cluster.node.dispatch.holds.limiting import Limiting, envelope_or_none
+from quorate.cluster.node.dispatch.holds.pauses import Pauses
+from quorate.cluster.node.dispatch.holds.tally import Tally, local_reason
+from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX, Availability
+from quorate.cluster.node.dispatch.holds.workers import Workers
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
@@ -39,10 +47,10 @@ from quorate.cluster.node.dispatch.instructions import (
     Revoke,
     Slots,
     TierResult,
+    Withdraw,
 )
 from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
-from quorate.cluster.node.dispatch.limiting import Limiting
-from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.ordering import EARLIER_TASKS, Ordering
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
 from quorate.cluster.node.dispatch.review import Review
@@ -52,10 +60,9 @@ from quorate.cluster.node.dispatch.upkeep import Upkeep
 from quorate.cluster.values.formats.envelope import keys_or_zeros
 from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, IndexSummary, QueueId
+from quorate.cluster.values.log.reasons import Reason, Waiting
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 
-# A task is in flight from its delivery, or the request to borrow it, until it is completed or given back.
-HANDLER_IN_FLIGHT_MAX = 20_000
 BATCH_BYTES = 4 << 20
 UNREADABLE_BATCH = 500
 
@@ -88,7 +95,11 @@ class TaskQueues:
         self._filling = Filling(self._index, self._borrower, node)  # the batches that wait for more tasks
         self._limiting = Limiting(self._index, self._borrower, ledger, node)  # the queues that wait for a limit
         self._dispatcher = Dispatcher(self._limiting.has_tasks)
-        self._lender = Lender(self._index, ledger, node, self._filling, self._limiting)  # the loans to other nodes
+        self._pauses = Pauses(self._index, node, self._limiting.has_tasks)
+        # A task must pass the gates at every step toward its start. The other holds decide when it is taken.
+        self._gates: tuple[Hold, ...] = self._pauses, Availability(node)
+        shared = *self._gates, self._filling, self._limiting  # the holds that may apply on every node
+        self._lender = Lender(self._index, ledger, node, shared)  # the loans to other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
@@ -101,7 +112,9 @@ class TaskQueues:
         self._delivery = Delivery(
             self._index, self._held, self._borrower, self._lender, self._limiting, self._sweep, ledger, node
         )
-        self._out = self._delivery.out
+        self._out, self._in_flight, self._workers = self._delivery.out, self._delivery.in_flight, Workers(node)
+        self._holds = *shared, self._in_flight, self._workers
+        self._tally = Tally(self._index, shared, local=(self._in_flight, self._workers))
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()
         self.counters = self._sweep.counters
@@ -109,12 +122,13 @@ class TaskQueues:
         self._rules = node.rules  # the operators' pauses, purges, renames and limits
         self._session = ledger.session
         self._now, self._wall_ms, self._is_connected = 0.0, 0, False
-        self._bytes_left = 0  # how many more bytes of bodies the current `dispatch` may deliver
-        self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
+        self._is_woken = False  # whether the dispatcher has queues that it has not tried yet
 
     def waiting(self) -> Counter[tuple[str, str]]:
         """Return how many tasks wait here or could be borrowed, by handler and kind."""
-        return self._limiting.startable(self._index.waiting + self._borrower.offered())
+        waiting = self._index.waiting + self._borrower.offered()
+        waiting.update(self._limiting.claimed.counts())
+        return self._limiting.startable(waiting, self._tally.held)
 
     @property
     def waits_for_limits(self) -> bool:
@@ -126,20 +140,26 @@ class TaskQueues:
         """Whether a partition is being passed on gracefully to another node."""
         return bool(self._upkeep.leaving)
 
+    def reasons(self, queue: QueueId, wall_ms: int) -> list[Reason]:
+        """Return why this node would not start a task of the queue now. The task may be in any node's partition."""
+        found = [reason for hold in self._holds if (reason := hold.explain(queue, wall_ms)) is not None]
+        local = [reason for reason in found if not reason.is_everywhere]
+        return [reason for reason in found if reason.is_everywhere] + ([local_reason(local)] if local else [])
+
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
         # Each `woken` is an ordered set (a dict) of queues that may have become able to run. `_wake` empties them.
-        woken = self._index.woken or self._borrower.woken or self._limiting.woken
-        return bool(self._dispatcher or woken or self._limiting.waiters)
+        woken = self._index.woken or self._borrower.woken or self._is_woken
+        return bool(self._dispatcher or woken or self._limiting.waiters or self._limiting.claimed)
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
         """Return how long the caller may sleep before it calls `turn` again, if no event arrives."""
-        if self._review.is_under_way or (may_dispatch and (self._index.woken or self._limiting.woken)):
+        if self._review.is_under_way or (may_dispatch and (self._index.woken or self._is_woken)):
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
-        polls = self._held.next_poll_s, self._ordering.next_poll_s, self._limiting.waiters.next_poll_s
-        due_times = self._lender.next_offer_s, self._filling.next_s, *polls
+        polls = self._held.next_poll_s, self._ordering.next_poll_s, self._lender.next_offer_s
+        due_times = *polls, *(hold.next_poll_s for hold in self._holds)
         return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
     def handle_log_event(
@@ -218,6 +238,12 @@ class TaskQueues:
         self._delivery.settle(origin, offsets, is_finished=False)
         return self._take_instructions()
 
+    def await_permits(self, records: Iterable[RawRecords]) -> None:
+        """Get permits for claimed tasks, each in a `RawRecords` of its own. `Permit` or `Withdraw` answers."""
+        for record in records:
+            self._limiting.claimed.add(record)
+            self._is_woken = True
+
     def permits_answered(self, number: int, granted: Sequence[int] | None, now: float) -> list[Instruction]:
         """Handle the answer to a `RequestPermits`, or None if it has failed."""
         self._now = now
@@ -253,7 +279,8 @@ class TaskQueues:
 
     def dispatch(self, slots: Slots, bytes_max: int, now: float, wall_ms: int) -> list[Instruction]:
         """Deliver or ask to borrow tasks to fill the free slots, with bodies of about `bytes_max` bytes at most."""
-        self._now, self._wall_ms, self._bytes_left, self._bytes_taken = now, wall_ms, bytes_max, {}
+        self._now, self._wall_ms, self._workers.slots = now, wall_ms, slots
+        self._in_flight.begin_round(bytes_max)
         self._refresh_rules()
         # Keep slots free for tasks that are on their way: requested loans, loans whose bodies are being read, and
         # requested permits.
@@ -264,10 +291,13 @@ class TaskQueues:
         if self._limiting.waiters:
             self._limiting.serve(partial(self._take_in_turn, slots), now, wall_ms)
         self._wake()
+        self._is_woken = False
+        if self._limiting.claimed:
+            self._permit_claimed_tasks(slots)
         self._dispatcher.run(slots, self._may_dispatch, self._take)
         # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
         has_unreadable = (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting
-        if has_unreadable and self._delivery.in_flight[UNREADABLE.handler] < UNREADABLE_BATCH:
+        if has_unreadable and self._in_flight.tasks[UNREADABLE.handler] < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
         return self._take_instructions()
 
@@ -286,20 +316,23 @@ class TaskQueues:
             self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
-        self._filling.poll(now)
-        self._limiting.waiters.poll(now, wall_ms)
+        for hold in self._holds:
+            hold.poll(now, wall_ms)
         for ask in self._borrower.expire(now):
-            self._delivery.count_in_flight(ask.queue, -ask.tasks)
+            self._in_flight.count(ask.queue, -ask.tasks)
         self._lender.settle(now)
         self._is_connected = is_connected
         self._review.advance(now)
         if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
             out.append(RequestPermits(*request))
         out += self._upkeep.progress(now)
-        may_sweep = is_connected and self._delivery.in_flight.total() < HANDLER_IN_FLIGHT_MAX
+        may_sweep = is_connected and self._in_flight.tasks.total() < HANDLER_IN_FLIGHT_MAX
         out += self._rereads.plan(now, may_sweep=may_sweep)
         out += self._borrower.report(now)
-        out += self._lender.offer(now, may_lend=is_connected)
+        self._wake()
+        out += self._lender.offer(now, wall_ms, may_lend=is_connected)
+        if not self._dispatcher:
+            self._workers.slots = None
         return self._take_instructions()
 
     def _refresh_rules(self) -> None:
@@ -308,63 +341,104 @@ class TaskQueues:
             self._review.request()
         if (session := self._ledger.session or 0) != self._limiting.account.session:
             for take in self._limiting.open_session(session):
-                self._delivery.put_back(take.records, 0, self._now)
+                self._delivery.start_granted(take, 0, self._now, may_run=False)
+            self._withdraw(list(self._limiting.claimed))  # their claims have ended with the session
 
     def _review_queues(self) -> Iterator[int]:
         """Remove empty queues from the dispatcher, plan the sweeps and update `summary`. See `Review`."""
-        yield from self._limiting.review()
+        for record in self._limiting.claimed:
+            queue, envelope = record.origin.queue, envelope_or_none(record.values[0])
+            if self._limiting.is_over(queue, envelope, self._wall_ms) or not self._may_run(queue):
+                self._withdraw([record], has_expired=envelope is not None and 0 < envelope.expires_ms <= self._wall_ms)
+        for hold in self._holds:
+            yield from hold.review(self._wall_ms)
         self._wake()
         self._dispatcher.prune()
-        self._filling.prune()
+        self._lender.prune()
         if self._is_connected:
             yield from self._sweep.plan(self._now, self._wall_ms)
-        self.summary = replace((yield from self._upkeep.summary()), limited=self._limiting.counts)
-        self.counters["parked_waiting"] = sum(count.held for count in self.summary.counts)
+        summary = yield from self._upkeep.summary()
+        yield from self._tally.count(self._waiting_tasks(summary), self._other_queues(summary))
+        self.summary = replace(summary, reasons=self._tally.waiting)
+        self.counters["parked_waiting"] = sum(count.held for count in summary.counts)
+
+    def _waiting_tasks(self, summary: IndexSummary) -> Iterator[Waiting]:
+        """Yield the reasons of the tasks that wait outside their queues."""
+        yield from (Waiting(each.handler, EARLIER_TASKS, each.ordered) for each in summary.counts if each.ordered)
+        yield from self._node.waiting_in_flight()
+        for record in self._limiting.claimed:
+            if (reason := self._limiting.reason(record.origin.queue)) is not None:
+                yield Waiting(record.origin.queue.handler, reason, 1)
+
+    def _other_queues(self, summary: IndexSummary) -> list[QueueId]:
+        """Return the queues that are on offer, and one for each handler whose tasks may be queued in the executor."""
+        dispatched = (QueueId(each.handler, each.kind) for each in summary.counts if each.dispatched)
+        return [*dispatched, *map(QueueId, self._in_flight.tasks), *self._borrower.offered_queues()]
 
     def _wake(self) -> None:
-        """Tell the dispatcher about the queues that may have become able to run."""
-        for woken in (self._index.woken, self._borrower.woken, self._limiting.woken):
+        """Tell the dispatcher and the lender about the queues that may have become able to run."""
+        self._lender.wake(self._index.woken)
+        for woken in (self._index.woken, self._borrower.woken):
             for queue in woken:
                 if queue.tenant != OVERFLOW:
                     self._dispatcher.wake(queue)
+                    self._limiting.claimed.wake(queue)
+                    self._is_woken = True
             woken.clear()
 
     def _may_run(self, queue: QueueId) -> bool:
-        is_below_limit = self._delivery.in_flight[queue.handler] < HANDLER_IN_FLIGHT_MAX
-        return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
+        return not any(gate.reason(queue) for gate in self._gates)
 
     def _may_dispatch(self, queue: QueueId) -> bool:
-        if queue.tenant in self._rules.paused_tenants:
-            return True  # the answer is used for all tenants of the handler, so `_take` must set this one aside
-        return self._bytes_allowed(queue.handler) > 0 and self._may_run(queue) and not self._limiting.is_blocked(queue)
-
-    def _bytes_allowed(self, handler: str) -> int:
-        """Return how many more bytes of bodies a handler may take. It must leave as many free as it has in flight."""
-        held_bytes = self._node.held_bytes.get(handler, 0) + self._bytes_taken.get(handler, 0)
-        return (self._bytes_left - held_bytes + 1) // 2
+        for hold in self._holds:  # noqa: SIM110 faster than any(), and called for every choice
+            if hold.blocks(queue):
+                return False
+        return True
 
     def _take(self, queue: QueueId, count: int) -> int:
         """Start or ask to borrow up to `count` tasks of a queue. Return how many, 0 or `DEFERRED`."""
-        limiting = self._limiting
-        if queue.tenant in self._rules.paused_tenants:
-            limiting.pause(queue)
-            return 0
-        earlier_waiter = limiting.waiters.of(queue)
-        count = self._filling.allow(queue, count, self._now, self._wall_ms)
-        count = count and limiting.allow(queue, count, self._now, self._wall_ms)
+        waiters = self._limiting.waiters
+        was_waiting = (waiter := waiters.of(queue)) is not None and not waiter.is_proxy
+        for hold in self._holds:
+            count = count and hold.allow(queue, count, self._now, self._wall_ms)
         taken = count and self._take_or_borrow(queue, count)
         self._filling.took(queue, taken)
-        return DEFERRED if not (taken or earlier_waiter) and limiting.waiters.of(queue) else taken
+        return DEFERRED if not (taken or was_waiting) and waiters.of(queue) else taken
 
     def _take_in_turn(self, slots: Slots, queue: QueueId) -> bool | None:
         """Take the task for which a limit has become available. See `Limiting.serve`."""
-        handler, kind = queue.handler, queue.kind
-        if slots.room(handler, kind) <= 0 or self._bytes_allowed(handler) <= 0:
+        is_claimed = queue in self._limiting.claimed
+        if slots.room(queue.handler, queue.kind) <= 0 or (self._in_flight.blocks(queue) and not is_claimed):
             return None
-        if not (self._may_run(queue) and self._take(queue, 1)):
+        if not (self._may_run(queue) and (self._permit_claimed(queue) if is_claimed else self._take(queue, 1) > 0)):
             return False
-        slots.reserve(handler, kind, 1)
+        slots.reserve(queue.handler, queue.kind, 1)
         return True
+
+    def _permit_claimed_tasks(self, slots: Slots) -> None:
+        """Request permits for the tasks that wait for them in flight. They go before those in the index."""
+        limiting = self._limiting
+        for queues in list(limiting.claimed.ready.values()):
+            while queues and not limiting.blocks(queue := next(iter(queues))):
+                if slots.room(queue.handler, queue.kind) <= 0:
+                    break
+                if self._may_run(queue) and self._permit_claimed(queue):
+                    slots.reserve(queue.handler, queue.kind, 1)
+                else:  # its waiter wakes it, or the review withdraws its tasks
+                    limiting.claimed.set_aside(queue)
+
+    def _permit_claimed(self, queue: QueueId) -> bool:
+        limiting, now, wall_ms = self._limiting, self._now, self._wall_ms
+        record = limiting.claimed.first(queue)
+        if not (limiting.allow(queue, 1, now, wall_ms) and limiting.request(record, now, wall_ms, is_claimed=True)):
+            return False
+        limiting.claimed.remove(record.origin, record.offsets)
+        return True
+
+    def _withdraw(self, records: Sequence[RawRecords], *, has_expired: bool = False) -> None:
+        for record in records:
+            self._limiting.claimed.remove(record.origin, record.offsets)
+            self._out.append(Withdraw(keys_or_zeros(record.keys), has_expired))
 
     def _take_or_borrow(self, queue: QueueId, count: int) -> int:
         taken = self._take_local(queue, count)
@@ -372,7 +446,7 @@ class TaskQueues:
             return taken
         if (request := self._borrower.ask(queue, count, self._now)) is not None:
             taken, message = request
-            self._delivery.count_in_flight(queue, taken)
+            self._in_flight.count(queue, taken)
             self._out.append(message)
         return taken
 
@@ -380,13 +454,11 @@ class TaskQueues:
         """Start up to `count` tasks from this node's own partitions, and return how many."""
         # A queue has a twin if only some of its tasks have an expiry time. Take from the twin with the older tasks.
         older_queue = self._index.oldest_variant(queue)
-        bytes_max = max(1, min(BATCH_BYTES, self._bytes_allowed(queue.handler)))
+        bytes_max = max(1, min(BATCH_BYTES, self._in_flight.bytes_allowed(queue.handler)))
         records = self._ordering.take(older_queue, count, bytes_max, self._now, self._wall_ms)
         if records is None:
             return 0
-        size = sum(map(len, records.values))
-        self._bytes_left -= size
-        self._bytes_taken[queue.handler] = self._bytes_taken.get(queue.handler, 0) + size
+        self._in_flight.took(queue.handler, sum(map(len, records.values)))
         started = self._delivery.start(records, self._now, self._wall_ms)
         if not started and self._index.waiting_in(queue):
             self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
@@ -398,8 +470,9 @@ class TaskQueues:
         records = self._ordering.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
         if records is not None:
             records, keys, _ = self._delivery.admit(records, is_lending=True)
+            self._delivery.count_suspects(records)
             self.counters["passed_on"] += len(keys)
-        self._out.append(self._lender.lend(peer, ask, records, keys, self._now))
+        self._out.append(self._lender.lend(peer, ask, records, keys, self._now, may_lend=may_lend))
 
     def _borrow(self, peer: str, loan: loans.Loan) -> None:
         """Start the tasks of a loan, request their bodies if it has none, or return it if it is no longer wanted."""
@@ -415,17 +488,17 @@ class TaskQueues:
             stored_s=stored_s,
         )
         if ask is not None:
-            self._delivery.count_in_flight(ask.queue, -ask.tasks)
+            self._in_flight.count(ask.queue, -ask.tasks)
             self._filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
         if ask is None or not self._may_run(ask.queue):
             self._delivery.settle(origin, loan.offsets, is_finished=False)
         elif loan.values:
             self.counters["borrowed"] += self._delivery.start(records, self._now, self._wall_ms)
         elif loan.offsets:
-            self._delivery.count_in_flight(ask.queue, len(loan.offsets))
+            self._in_flight.count(ask.queue, len(loan.offsets))
             self._out.append(self._rereads.for_loan(records))
         else:
-            self._limiting.found_empty(ask.queue)
+            self._limiting.found_empty(ask.queue, is_pending=loan.is_pending)
 
     def _handle_fetched(self, fetched: Fetched, *, is_connected: bool) -> None:
         """Pass records that were read again to whatever asked for them."""
@@ -443,7 +516,7 @@ class TaskQueues:
                 for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
                     if isinstance(instruction, Discard):
                         discarded = instruction.records
-                        self._delivery.count_in_flight(discarded.origin.queue, len(discarded.offsets))
+                        self._in_flight.count(discarded.origin.queue, len(discarded.offsets))
                     self._out.append(instruction)
             case _:  # read for a loan that arrived without bodies
                 self._start_borrowed(purpose.records, fetched)
@@ -459,7 +532,7 @@ class TaskQueues:
         }
         values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
         missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
-        self._delivery.count_in_flight(records.origin.queue, -len(values))
+        self._in_flight.count(records.origin.queue, -len(values))
         self._delivery.settle(records.origin, missing, is_finished=False)
         if positions := [at for at, value in enumerate(values) if value]:
             fetched_records = records._replace(values=values).only(positions)

@@ -38,21 +38,24 @@ from quorate.cluster.node.dispatch.instructions import (
     Discard,
     Effect,
     Instruction,
+    Permit,
     Propose,
     RequestPermits,
     Revoke,
     Send,
     TierResult,
     Vanished,
+    Withdraw,
 )
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, PermitsAnswer, Running, Signal
-from quorate.cluster.node.flow.node_state import FlowContext
+from quorate.cluster.node.flow.node_state import WAITING_STATES, FlowContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.instructions import Complete
 from quorate.cluster.values.log.log_events import Progress, Reread
-from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
+from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary, QueueId
+from quorate.cluster.values.log.reasons import Reason
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
@@ -175,6 +178,13 @@ class FlowThread:
         with self._turn_lock:
             return self._queues.open_offsets(handler, tenant)
 
+    def reasons(self, queue: QueueId, key: int) -> list[Reason]:
+        """Return why this node does not start a task of this queue. The call blocks until the current turn has ended."""
+        with self._turn_lock:
+            if (state := self._tasks.life.state(key)) in WAITING_STATES:
+                return [WAITING_STATES[state]]
+            return self._queues.reasons(queue, time.time_ns() // 1_000_000)
+
     def stop_running(self) -> None:
         """Offer nothing more to the executor. Call this before the executor stops."""
         self._tasks.is_stopping = True
@@ -206,7 +216,8 @@ class FlowThread:
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
         """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""
         tasks, queues = self._tasks, self._queues
-        self._is_connected = not self._connection.is_cut_off
+        self._is_connected = tasks.state.is_connected = not self._connection.is_cut_off
+        tasks.state.is_drained = self.is_drained or tasks.is_stopping
         tasks.apply_cancellations(now)
         for item in items:
             self._handle_item(item, now, wall_ms)
@@ -273,7 +284,9 @@ class FlowThread:
                 self._queues.ran(origin.queue, run_s - capacity.mean_s(origin.queue.handler, origin.queue.kind))
 
     def _report_settled(self, now: float) -> None:
-        """Tell the queues which records were completed or given back."""
+        """Tell the queues which records were completed or given back, and which tasks now wait for a permit."""
+        if self._permits:
+            self._queues.await_permits(self._tasks.awaiting_permits())
         settled = self._tasks.settled
         for each in settled:
             report = self._queues.complete if isinstance(each, Complete) else self._queues.give_back
@@ -308,6 +321,10 @@ class FlowThread:
                 self._context.ledger.command_future(command)
             case RequestPermits(number=number, command=command):
                 self._context.ledger.command_future(command).add_done_callback(partial(self._answered, number))
+            case Permit(keys=keys):
+                tasks.permit(keys, now)
+            case Withdraw(keys=keys, has_expired=has_expired):
+                tasks.withdraw(keys, Status.EXPIRED if has_expired else Status.RETURNED, now)
             case Progress():  # how far a partition is finished, to be stored in Kafka
                 self._scanner.save(instruction)
             case Reread():  # read records from Kafka again

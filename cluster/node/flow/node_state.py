@@ -5,26 +5,37 @@ A task is *in flight* from when it is dispatched until it is finished or returne
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.lifecycle.live_task import State
 from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.lifecycle.terms import HandlerTerms
+from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
-from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService
-from quorate.executor import Batch, Executor, Limit
+from quorate.executor import Batch, Capacity, Executor, Guarantee, HandlerError, Limit
 from quorate.executor.handlers.parameters import misfit
+
+WAITING_STATES = {
+    State.SETTLING: Reason(Cause.CHECK, "waiting for the check of whether an earlier attempt took effect"),
+    State.SUSPECTED: Reason(Cause.PROBATION, "waiting to run in isolation, after nodes died with such tasks in flight"),
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,13 +64,14 @@ class FlowContext:
 
 
 class LiveNodeState:
-    """The node's state as the flow thread sees it."""
+    """The node's state as the flow thread sees it. That thread sets `is_drained` and `is_connected`."""
 
-    def __init__(self, context: FlowContext, life: TaskLife) -> None:
-        self._context, self._handlers = context, context.executor.handlers
-        self.in_flight, self.orders = life, context.orders
+    def __init__(self, context: FlowContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
+        self._context, self._handlers, self._terms = context, context.executor.handlers, terms
+        self.in_flight, self.orders, self.permits = life, context.orders, permits
         self.held_bytes: Mapping[str, int] = life.held_bytes
-        self.address, self.permits = context.settings.listen, TaskPermits(Account(context.permits))
+        self.address, self.name = context.settings.listen, context.settings.name
+        self.is_drained = self.is_connected = False
 
     @property
     def rules(self) -> OperatorRules:
@@ -77,9 +89,34 @@ class LiveNodeState:
         return None if declared is None else declared.batch
 
     def limits(self, handler: str) -> Sequence[Limit]:
-        """Return the handler's `limits` option, if this node has the handler."""
-        declared = self._handlers.get(handler)
-        return () if declared is None else declared.limits
+        """Return the handler's `limits` option, from another node if this one does not have the handler."""
+        if (declared := self._handlers.get(handler)) is not None:
+            return declared.limits
+        versions = list(self._context.others.directory().limits.get(handler, ()))
+        return (versions[0] or ()) if len(versions) == 1 else ()
+
+    def knows_limits(self, handler: str) -> bool:
+        """Return whether all other nodes that have the handler are known to declare just these `limits`."""
+        return set(self._context.others.directory().limits.get(handler, ())) == {tuple(self.limits(handler))}
+
+    def limit(self, kind: Kind, handler: str) -> int | None:
+        return self._context.limits.state().value(kind, handler)
+
+    def capacity(self) -> Capacity:
+        return self._context.executor.capacity()
+
+    def settle_s(self, envelope: Envelope) -> float:
+        """Return how long the task would wait for its check, if an earlier attempt may have taken effect."""
+        with suppress(HandlerError):
+            terms = self._terms.terms(envelope.handler, envelope.options.get(GUARANTEE))
+            return terms.settle_s if terms.guarantee is Guarantee.EXACTLY_ONCE else 0.0
+        return 0.0
+
+    def waiting_in_flight(self) -> list[Waiting]:
+        """Return the tasks in flight that wait for their check or for their turn as suspects."""
+        tasks = self.in_flight.in_states(*WAITING_STATES)
+        counts = Counter((task.record.task.handler, WAITING_STATES[task.state]) for task in tasks)
+        return [Waiting(handler, reason, count) for (handler, reason), count in counts.items()]
 
     def may_use_permits(self) -> bool:
         """Return False while the first command for the permits table would shut out an older node."""
@@ -94,10 +131,10 @@ class LiveNodeState:
         rules = self.rules
         if queue.handler in rules.paused or queue.tenant in rules.paused_tenants:
             return True
-        return (
-            bool(rules.paused_lanes)
-            and self._context.labels.lane_for(queue.handler, queue.kind).value in rules.paused_lanes
-        )
+        return bool(rules.paused_lanes) and self.lane(queue) in rules.paused_lanes
+
+    def lane(self, queue: QueueId) -> str:
+        return self._context.labels.lane_for(queue.handler, queue.kind).value
 
     def can_run(self, queue: QueueId) -> bool:
         """Return whether this node should run the queue's tasks.

@@ -21,15 +21,19 @@ from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.node.lifecycle.events import CancelsChanged, Revoked, Stopping
+from quorate.cluster.node.lifecycle.events import CancelsChanged, PermitsGranted, Revoked, Stopping
+from quorate.cluster.node.lifecycle.instructions import ReturnPermits
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
-from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR
+from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR, Record, State
 from quorate.cluster.node.lifecycle.record_classifier import Arrival, RecordClassifier, Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
+from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.permits.account import Account
+from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.node.retries.retry_record import RetryPlanner
-from quorate.cluster.values.formats.envelope import Envelope, decode_envelope
-from quorate.cluster.values.log.records import RecordOrigin
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
 
 OFFER_TASKS_MAX = 1000
@@ -55,10 +59,11 @@ class TasksInFlight:
     ) -> None:
         settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
         self._executor = executor
-        self.life = TaskLife()
-        self.state = LiveNodeState(context, self.life)
-        self.is_stopping = False
+        permits = TaskPermits(Account(context.permits))
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
+        self.life = TaskLife(permits)
+        self.state = LiveNodeState(context, self.life, permits, terms)
+        self.is_stopping = False
         self.classifier = RecordClassifier(terms, ledger, context.limits.rules)
         retry_planner = RetryPlanner(
             settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
@@ -71,6 +76,7 @@ class TasksInFlight:
         self.wait_s = self._driver.wait_s
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_executor_full = False
+        self._offered_under: OperatorRules | None = None  # the rules at the last `_offer`
 
     def __len__(self) -> int:
         return len(self.life)
@@ -135,6 +141,29 @@ class TasksInFlight:
         self._cancels.ended(outcome.key for outcome in outcomes if outcome.status is not Status.RETURNED)
         self._driver.ended(outcomes, now)
 
+    def awaiting_permits(self) -> list[RawRecords]:
+        """Refund the permits of tasks that have begun to wait, and return the tasks that now need one."""
+        records: list[Record] = []
+        for change in self._driver.permit_changes:
+            if isinstance(change, ReturnPermits):
+                self.state.permits.give_up(change.keys)
+            else:
+                records += (each for each in change.records if self._awaits_permit(each.task.key))
+        self._driver.permit_changes.clear()
+        return [RawRecords(each.origin, [encode_key(each.task.key)], [each.value], [each.offset]) for each in records]
+
+    def permit(self, keys: Iterable[int], now: float) -> None:
+        """Run the tasks that have waited for their permits, unless they were cancelled or revoked meanwhile."""
+        self._driver.handle(PermitsGranted(keys=list(filter(self._awaits_permit, keys))), now)
+
+    def withdraw(self, keys: Iterable[int], status: Status, now: float) -> None:
+        """End the wait of tasks that will get no permit, as if the executor had refused them with `status`."""
+        error = "it expired while it waited for its limits" if status is Status.EXPIRED else None
+        self._driver.ended([Outcome(key, key, status, error=error) for key in keys if self._awaits_permit(key)], now)
+
+    def _awaits_permit(self, key: int) -> bool:
+        return self.life.state(key) is State.AWAITING_PERMIT
+
     def revoke(self, assignment_id: AssignmentId, now: float) -> None:
         """Stop starting the tasks of a partition or loan that has ended, and claim the running ones."""
         self._driver.handle(Revoked(assignment_id=assignment_id), now)
@@ -169,18 +198,18 @@ class TasksInFlight:
     def _offer(self, now: float) -> None:
         """Offer the ready tasks to the executor.
 
-        Cancelled tasks are not offered, nor those whose permit has lapsed, nor any while the node stops. They are
-        treated as if the executor had returned them without running them.
+        Those that must not start any more are treated as if the executor had returned them without running them, and so
+        are all tasks while the node stops.
         """
-        driver = self._driver
-        runs, returned = self._cancels.split_cancelled(self._pending + driver.unclaimed_runs + driver.runs)
-        if runs and (permits := self.state.permits):
-            returned += [task for task in runs if not permits.may_start(task)]
-            runs = list(filter(permits.may_start, runs))
-        may_include_claimed_tasks = bool(self._pending or driver.runs)
+        driver, rules = self._driver, self.state.rules
+        claimed, unclaimed = self._pending + driver.runs, driver.unclaimed_runs
         self._pending, driver.unclaimed_runs, driver.runs = [], [], []
-        if may_include_claimed_tasks and not self.is_stopping:  # only claimed tasks have checks
-            runs = self._hold_back_checked_tasks(runs, returned)
+        # Unclaimed tasks were dispatched since the last call, so only new rules can apply to them.
+        has_new_rules, self._offered_under = rules is not self._offered_under, rules
+        claimed, returned = self._last_look(claimed, rules)
+        runs, also_returned = self._last_look(unclaimed, rules if has_new_rules else None)
+        returned += also_returned
+        runs = (claimed if self.is_stopping or not claimed else self._hold_back_checked_tasks(claimed, returned)) + runs
         while runs and not self.is_stopping:
             try:
                 self._executor.offer(runs[:OFFER_TASKS_MAX])
@@ -198,6 +227,33 @@ class TasksInFlight:
         if runs or returned:  # `runs` is empty by now, unless the node is stopping
             self.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + returned], now)
 
+    def _last_look(self, tasks: list[Task], rules: OperatorRules | None) -> tuple[list[Task], list[Task]]:
+        """Split tasks into those that may start, and those that were cancelled, purged or paused, or lack a permit.
+
+        A task can wait for its claim, its check, its permit and a slot after it was dispatched. This is the one place
+        that follows all of those waits. Purges and pauses are examined only if `rules` are given.
+        """
+        runs, stopped = self._cancels.split_cancelled(tasks)
+        permits = self.state.permits
+        if rules is not None and not rules.stops_tasks:
+            rules = None
+        if not (runs and (permits or rules)):
+            return runs, stopped
+        allowed: list[Task] = []
+        for task in runs:
+            is_allowed = permits.may_start(task) and not (rules and self._is_paused_or_purged(task.key, rules))
+            (allowed if is_allowed else stopped).append(task)
+        return allowed, stopped
+
+    def _is_paused_or_purged(self, key: int, rules: OperatorRules) -> bool:
+        if (record := self.life.record(key)) is None:
+            return False
+        queue = record.origin.queue
+        return self.state.is_paused(queue) or (
+            not rules.is_plain(queue.handler, queue.tenant)
+            and rules.is_purged(queue.handler, queue.lane, decode_envelope(record.value).submitted_ms, queue.tenant)
+        )
+
     def _hold_back_checked_tasks(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
         """Return the tasks to offer now, without the checked tasks for which no worker slot is free.
 
@@ -205,7 +261,7 @@ class TasksInFlight:
         be returned unstarted, and would need another check each time. It therefore waits in `_pending` for the next
         free slot.
 
-        A checked task whose queue is paused, or can no longer run here, is appended to `returned` instead.
+        A checked task that can no longer run here is appended to `returned` instead.
         """
         capacity = self._executor.capacity()
         ready: list[Task] = []
@@ -213,7 +269,7 @@ class TasksInFlight:
             record = self.life.record(task.key)
             if record is None or (task.attempt == 1 and not record.terms.is_always_checked):
                 ready.append(task)  # needs no check
-            elif self.state.is_paused(record.origin.queue) or not self.state.can_run(record.origin.queue):
+            elif not self.state.can_run(record.origin.queue):
                 returned.append(task)
             elif capacity.room(task.handler, task.kind) > 0:
                 capacity.reserve(task.handler, task.kind, 1)

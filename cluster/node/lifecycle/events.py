@@ -83,6 +83,13 @@ class CheckAnswered:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class PermitsGranted:
+    """The answer to `AwaitPermits`: these tasks now have their permits."""
+
+    keys: Sequence[int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RunsSucceeded:
     """Runs that succeeded. `results` has one item per key, or is empty."""
 
@@ -175,6 +182,7 @@ Event = (
     | ReleaseAnswered
     | DoubtAnswered
     | CheckAnswered
+    | PermitsGranted
     | RunsSucceeded
     | RunsEnded
     | WriteAcked

@@ -76,6 +76,23 @@ class Check:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AwaitPermits:
+    """Get the permits of these claimed tasks, and answer with `PermitsGranted`.
+
+    If a task will get none, answer with `RunsEnded` and `Ending.RETURNED` or `Ending.EXPIRED`.
+    """
+
+    records: Sequence[Record]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ReturnPermits:
+    """Refund the permits of these tasks, because they must wait before they can run. There is no answer."""
+
+    keys: Sequence[int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Stop:
     """Stop runs whose claims are lost or about to be, and answer with `RunsSucceeded` or `RunsEnded` as usual.
 
@@ -216,6 +233,8 @@ Instruction = (
     Claim
     | Run
     | Check
+    | AwaitPermits
+    | ReturnPermits
     | Stop
     | StoreResults
     | StoreRetry
@@ -247,7 +266,7 @@ class InstructionBuffer:
         self.releases: list[Pair] = []
         self.completed: list[Record] = []
         self.given_back: list[Record] = []
-        self.unbatched: list[StoreRetry | StoreDead | Doubt | Clear] = []
+        self.unbatched: list[StoreRetry | StoreDead | Doubt | Clear | AwaitPermits | ReturnPermits] = []
 
     def instructions(self, session: int, held_bytes: Counter[str]) -> list[Instruction]:
         """Return the batched instructions. `session` is the current session, under which all claimed runs start.

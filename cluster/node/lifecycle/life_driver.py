@@ -34,6 +34,7 @@ from quorate.cluster.node.lifecycle.events import (
 )
 from quorate.cluster.node.lifecycle.failed_runs import ENDINGS, dead_record, describe_end, retry_record
 from quorate.cluster.node.lifecycle.instructions import (
+    AwaitPermits,
     Check,
     Claim,
     Clear,
@@ -45,6 +46,7 @@ from quorate.cluster.node.lifecycle.instructions import (
     MarkClaimed,
     MarkUnclaimed,
     Release,
+    ReturnPermits,
     Run,
     Stop,
     StoreDead,
@@ -74,8 +76,9 @@ ToStore = StoreResults | Failures | Undecodable
 class LifeDriver:
     """Connects `life` to the ledger, Kafka and the executor.
 
-    The caller empties three lists. `runs` and `unclaimed_runs` have the tasks that are ready for the executor.
-    `settled` has the records that were completed or given back.
+    The caller empties four lists. `runs` and `unclaimed_runs` have the tasks that are ready for the executor.
+    `settled` has the records that were completed or given back, and `permit_changes` the instructions
+    about permits.
 
     `starting` counts the tasks that will need a worker slot once their claim or check is answered. It is keyed by
     handler and kind.
@@ -115,6 +118,7 @@ class LifeDriver:
         self.runs: list[Task] = []
         self.unclaimed_runs: list[Task] = []
         self.settled: list[Complete | GiveBack] = []
+        self.permit_changes: list[AwaitPermits | ReturnPermits] = []
         self.starting: Counter[tuple[str, str]] = Counter()
         steps = ("claimed", "recovered", "checked", "retried", "doubted", "marked", "died", "lost")
         outcomes = ("done", "dead", "cancelled", "expired", "abandoned", "overtaken")
@@ -314,6 +318,8 @@ class LifeDriver:
             case Check(tasks=tasks):
                 self._checks += tasks
                 self._reserve_slots(tasks)
+            case AwaitPermits() | ReturnPermits():
+                self.permit_changes.append(instruction)
             case Stop(keys=keys):
                 self._executor.return_or_interrupt(keys, kill_after_s=KILL_AFTER_S)
             case StoreResults(keys=keys, results=results):

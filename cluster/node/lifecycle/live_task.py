@@ -73,6 +73,7 @@ class State(enum.StrEnum):  # a StrEnum, because its hash is faster than that of
     CLAIMING = "claiming"
     SETTLING = "settling"  # waiting until its check is due
     CHECKING = "checking"
+    AWAITING_PERMIT = "waiting for its limits"  # it had no permit while it waited for its check
     RUNNING = "running"
     RUNNING_UNCLAIMED = "running without a claim"
     CLAIMING_RUN = "claiming while it runs"  # it started without a claim, and this node has lost its partition

@@ -51,7 +51,7 @@ class NodeEvents:
         task.is_partition_revoked = True  # also set for a shutdown, which gives up all partitions
         if task.state is State.SUSPECTED:
             self._steps.drop(task)
-        elif task.state is State.SETTLING:
+        elif task.state in (State.SETTLING, State.AWAITING_PERMIT):
             self._steps.release(task)
 
     def stopping(self) -> None:
@@ -90,3 +90,5 @@ class NodeEvents:
                 # The task will not run, so it need not wait. It still needs a claim, under which it is marked.
                 self._store.probation.remove(task.key)
                 self._steps.claim(task)
+            elif task.state is State.AWAITING_PERMIT:
+                self._steps.run(task)  # marks it as cancelled

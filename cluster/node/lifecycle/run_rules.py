@@ -13,7 +13,7 @@ from __future__ import annotations
 from typing import assert_never
 
 from quorate.cluster.node.lifecycle.events import CheckAnswered
-from quorate.cluster.node.lifecycle.live_task import Ending, LiveTask, RunEnd, State
+from quorate.cluster.node.lifecycle.live_task import Ending, LiveTask, RunEnd
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.lifecycle.suspects import Verdict, judge
 from quorate.cluster.node.lifecycle.task_store import TaskStore
@@ -84,10 +84,19 @@ class RunRules:
             case Answer.UNKNOWN if store.now - task.checking_since >= CHECK_FOR_S:
                 steps.doubt(task, task.unknown_why or "the check could not determine whether the task took effect")
             case Answer.UNKNOWN:
-                store.wait(task, State.SETTLING, store.now + check_again_s(task.unknown_answers))
+                steps.settle(task, check_again_s(task.unknown_answers))
                 task.unknown_answers += 1
             case _:
                 assert_never(answer)
+
+    def permitted(self, task: LiveTask, _: None) -> None:
+        """Run a task that has waited for its permit, if it still has its claim."""
+        if task.session != self._store.session:
+            self._steps.claim_again(task)
+        elif not self._store.is_leased:
+            self._steps.release(task)
+        else:
+            self._steps.run(task)
 
     def succeeded(self, task: LiveTask, result: bytes | None) -> None:
         """Store the result of a successful run, or mark the task if there is none."""

@@ -11,7 +11,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from quorate.cluster.node.lifecycle.instructions import Clear, Doubt, InstructionBuffer, StoreDead, StoreRetry
+from quorate.cluster.node.lifecycle.instructions import (
+    AwaitPermits,
+    Clear,
+    Doubt,
+    InstructionBuffer,
+    ReturnPermits,
+    StoreDead,
+    StoreRetry,
+)
 from quorate.cluster.node.lifecycle.live_task import Disposal, LiveTask, Record, State
 from quorate.cluster.node.lifecycle.suspects import probation_s
 from quorate.cluster.node.lifecycle.task_store import TaskStore
@@ -113,10 +121,15 @@ class Steps:
     def run(self, task: LiveTask) -> None:
         """Pass a claimed task to the executor, or mark it as cancelled if a cancellation is pending.
 
-        The caller must already have decided that the task may run: this step does not call `check`.
+        The caller must already have decided that the task may run: this step does not call `check`. A task that lacks
+        its permit first waits for that.
         """
         if task.is_being_cancelled:
             self.mark(task, Outcome.CANCELLED)
+            return
+        if (permits := self._store.permits) and permits.is_missing(task.key):
+            task.state = State.AWAITING_PERMIT
+            self.out.unbatched.append(AwaitPermits(records=[task.record]))
             return
         task.state, task.is_stopped = _RUNNING, False
         if task.record.suspicion.deaths:
@@ -137,9 +150,16 @@ class Steps:
         """Call `check` after `wait_s`, the time that an earlier attempt's effect may need to become visible."""
         task.unknown_answers, task.checking_since = 0, self._store.now
         if wait_s > 0:
-            self._store.wait(task, State.SETTLING, self._store.now + wait_s)
+            self.settle(task, wait_s)
         else:
             self.check(task)
+
+    def settle(self, task: LiveTask, wait_s: float) -> None:
+        """Wait before the next check, without the task's permit. A suspect keeps it, as others wait behind a suspect."""
+        store = self._store
+        store.wait(task, State.SETTLING, store.now + wait_s)
+        if store.permits and store.permits.is_held(task.key) and not task.record.suspicion.group:
+            self.out.unbatched.append(ReturnPermits(keys=[task.key]))
 
     def check(self, task: LiveTask) -> None:
         """Start a round of the handler's check.

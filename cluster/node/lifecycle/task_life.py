@@ -37,6 +37,7 @@ from quorate.cluster.node.lifecycle.events import (
     FailAnswered,
     LeaseChanged,
     MarkAnswered,
+    PermitsGranted,
     RecordsArrived,
     ReleaseAnswered,
     Revoked,
@@ -52,7 +53,7 @@ from quorate.cluster.node.lifecycle.live_task import LiveTask, Record, RunEnd, S
 from quorate.cluster.node.lifecycle.node_events import NodeEvents
 from quorate.cluster.node.lifecycle.run_rules import RunRules
 from quorate.cluster.node.lifecycle.steps import Steps
-from quorate.cluster.node.lifecycle.task_store import TaskStore
+from quorate.cluster.node.lifecycle.task_store import Permits, TaskStore
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 
 STRAYS_KEPT = 100
@@ -78,8 +79,8 @@ class TaskLife:
         strays: The most recent ignored events.
     """
 
-    def __init__(self) -> None:
-        self._store = TaskStore()
+    def __init__(self, permits: Permits | None = None) -> None:
+        self._store = TaskStore(permits)
         self._steps = Steps(self._store)
         self._rules = RunRules(self._store, self._steps)
         self._node_events = NodeEvents(self._store, self._steps)
@@ -92,6 +93,7 @@ class TaskLife:
             ClaimAnswered: {State.CLAIMING: self._claim_answered, State.CLAIMING_RUN: self._run_claimed},
             Tick: {State.SETTLING: self._check_is_due, State.RUNNING: self._probation_is_over},
             CheckAnswered: {State.CHECKING: rules.checked},
+            PermitsGranted: {State.AWAITING_PERMIT: rules.permitted},
             RunsSucceeded: {
                 State.RUNNING: rules.succeeded,
                 State.RUNNING_UNCLAIMED: rules.succeeded,
@@ -99,6 +101,7 @@ class TaskLife:
             },
             RunsEnded: {
                 State.RUNNING: rules.ended,
+                State.AWAITING_PERMIT: rules.ended,
                 State.RUNNING_UNCLAIMED: rules.ended_without_claim,
                 State.CLAIMING_RUN: self._ended_before_claim,
             },
@@ -146,6 +149,10 @@ class TaskLife:
         """Return a live view of the keys, oldest first."""
         return self._store.tasks.keys()
 
+    def in_states(self, *states: State) -> list[LiveTask]:
+        """Return the tasks that are in one of these states. The caller must not change them."""
+        return [task for task in self._store.tasks.values() if task.state in states]
+
     def next_due(self) -> float | None:
         """Return when to send the next `Tick`."""
         return self._store.timers.next_due()
@@ -166,7 +173,7 @@ class TaskLife:
                 self._apply(MarkAnswered, event.keys, event.answers)
             case ClaimAnswered():
                 self._claims_answered(event)
-            case WriteAcked() | ReleaseAnswered():
+            case WriteAcked() | ReleaseAnswered() | PermitsGranted():
                 self._apply(type(event), event.keys, repeat(None))
             case RunsEnded():
                 self._apply(RunsEnded, [ended.key for ended in event.endings], event.endings)

@@ -3,19 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Container
+from typing import Protocol
 
 from quorate.cluster.node.lifecycle.live_task import LiveTask, State
 from quorate.cluster.node.lifecycle.suspects import Probation
 from quorate.cluster.node.lifecycle.timers import Timers
 
-WITH_A_CLAIM = (State.RUNNING, State.CHECKING, State.SETTLING, State.FAILING, State.RELEASING, State.DOUBTING)
+WITH_A_CLAIM = (
+    *(State.RUNNING, State.CHECKING, State.SETTLING, State.AWAITING_PERMIT),
+    *(State.FAILING, State.RELEASING, State.DOUBTING),
+)
 WITHOUT_A_CLAIM = (State.RUNNING_UNCLAIMED, State.CLAIMING_RUN)
+
+
+class Permits(Protocol):
+    """Says which tasks in flight have a permit of their named limits. Both are false for a task without limits."""
+
+    def is_held(self, key: int) -> bool: ...
+
+    def is_missing(self, key: int) -> bool: ...
 
 
 class TaskStore:
     """The tasks by key, oldest first. The store has no size limit, because the node limits what it dispatches."""
 
-    def __init__(self) -> None:
+    def __init__(self, permits: Permits | None) -> None:
+        self.permits = permits
         self.tasks: dict[int, LiveTask] = {}
         self.session = 0
         self.is_leased = True  # whether the session's lease is still valid

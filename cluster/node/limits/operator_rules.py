@@ -34,6 +34,7 @@ class OperatorRules:
         renames: The renames by old name.
         tenants: By handler, the concurrency limit of each tenant.
         limit_sizes: The values of named limits, by `limit:NAME` and the digest of a tenant, or "" for all tenants.
+        tenant_ids: By digest, the IDs of the tenants that have their own value of a named limit.
     """
 
     paused: Collection[str] = frozenset()
@@ -45,6 +46,7 @@ class OperatorRules:
     renames: Mapping[str, Rename] = field(default_factory=dict)
     tenants: Mapping[str, int] = field(default_factory=dict)
     limit_sizes: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    tenant_ids: Mapping[str, str] = field(default_factory=dict)
 
     @classmethod
     def of(cls, limits: LimitsState) -> Self:
@@ -62,6 +64,11 @@ class OperatorRules:
                 for subject, size in limits.values(Kind.LIMIT).items()
                 for name, _, tenant in [subject.partition("/")]
             },
+            tenant_ids={
+                tenant_digest(tenant): tenant
+                for each in limits.values(Kind.LIMIT)
+                if (tenant := each.partition("/")[2])
+            },
         )
 
     def new_name(self, handler: str, is_known: Callable[[str], bool]) -> Rename | None:
@@ -76,6 +83,12 @@ class OperatorRules:
     def purges(self) -> object:
         """A value that changes with every purge."""
         return self.purged_handlers, self.purged_lanes, self.purged_tenants
+
+    @property
+    def stops_tasks(self) -> bool:
+        """Whether anything is paused or purged."""
+        is_paused = self.paused or self.paused_lanes or self.paused_tenants
+        return bool(is_paused or self.purged_handlers or self.purged_lanes or self.purged_tenants)
 
     def is_plain(self, handler: str, tenant: str = "") -> bool:
         """Return whether tasks can skip `is_purged`, because no purge names their handler, their tenant or any lane."""

@@ -13,10 +13,11 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
-from quorate.cluster.values.log.queues import IndexSummary, LimitedCount, QueueCount
+from quorate.cluster.values.log.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.reasons import Waiting, reason_from_row, reason_to_row
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.cluster.values.task import ProgressView
-from quorate.executor import AdaptiveLimit, Bottleneck, HandlerError, Limit
+from quorate.executor import HandlerError, Limit
 
 KEYS_MAX = 500  # 10 kB per second to each peer
 PROGRESS_MAX = 100
@@ -27,7 +28,7 @@ PARAMETERS_CHARACTERS_MAX = 20_000
 NOTE_CHARACTERS_MAX = 100
 COUNTS_BYTES_MAX = 100_000
 LIMITS_BYTES_MAX = 40_000  # if the named limits need more, none are reported
-LIMITED_MAX = 100
+REASONS_BYTES_MAX = 40_000
 _NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)
 
 
@@ -46,9 +47,6 @@ class NodeNews:
         modules: The module that defines each handler.
         run_s: The mean run time of each handler, where measured.
         running: The number of running tasks of each handler that has any.
-        max_running: The declared concurrency limits of the handlers in `running`.
-        adaptive_limits: The executor's own concurrency limits that hold tasks back, by handler.
-        max_rate: The declared rate limits, by handler, in starts per second.
         limits: The named limits of each handler that has any, or None if they are unknown.
         index: A summary of the node's index of the unfinished tasks in its Kafka partitions.
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
@@ -68,9 +66,6 @@ class NodeNews:
     modules: Mapping[str, str] = field(default_factory=dict)
     run_s: Mapping[str, float] = field(default_factory=dict)
     running: Mapping[str, int] = field(default_factory=dict)
-    max_running: Mapping[str, int] = field(default_factory=dict)
-    adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)
-    max_rate: Mapping[str, float] = field(default_factory=dict)
     limits: Mapping[str, Sequence[Limit]] | None = None
     index: IndexSummary = field(default_factory=IndexSummary)
     delayed: int | None = None
@@ -98,11 +93,8 @@ def encode_news(news: NodeNews) -> bytes:
         "modules": _bounded_texts(news.modules),
         "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
         "running": dict(list(news.running.items())[:HANDLERS_MAX]),
-        "max_running": dict(list(news.max_running.items())[:HANDLERS_MAX]),
-        "adaptive_limits": dict(list(news.adaptive_limits.items())[:HANDLERS_MAX]),
-        "max_rate": dict(list(news.max_rate.items())[:HANDLERS_MAX]),
         "limits": _bounded_limits(news.limits),
-        "limited": list(index.limited[:LIMITED_MAX]),
+        "reasons": _bounded_reasons(index.reasons),
         "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
         "delayed": news.delayed,
         "dead": news.dead,
@@ -148,6 +140,22 @@ def _decode_limits(rows: Any) -> dict[str, list[Limit]] | None:
     return limits
 
 
+def _bounded_reasons(reasons: Sequence[Waiting]) -> list[list[Any]]:
+    """Return the rows that fit into `REASONS_BYTES_MAX`: first the node's own reasons, then those of the most tasks."""
+    rows: list[list[Any]] = []
+    size_left = REASONS_BYTES_MAX
+    for handler, reason, tasks in sorted(reasons, key=lambda each: (each.tasks > 0, -each.tasks)):
+        rows.append([handler, tasks, reason_to_row(reason)])
+        if (size_left := size_left - len(json.dumps(rows[-1]))) < 0:
+            break
+    return rows
+
+
+def _decode_reasons(rows: Any) -> tuple[Waiting, ...]:
+    decoded = ((handler, reason_from_row(row), tasks) for handler, tasks, row, *_ in rows)
+    return tuple(Waiting(str(handler), reason, int(tasks)) for handler, reason, tasks in decoded if reason is not None)
+
+
 def _bounded_counts(counts: Sequence[QueueCount]) -> list[QueueCount]:
     """Return the largest counts up to `COUNTS_BYTES_MAX`, and merge the others into one unnamed count per lane."""
     named: list[QueueCount] = []
@@ -167,7 +175,6 @@ def decode_news(status: bytes) -> NodeNews:
     try:
         data = json.loads(status or b"{}")
         index = _decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0)))
-        limited = tuple(LimitedCount(str(name), str(limit), int(n)) for name, limit, n in data.get("limited", ()))
         return NodeNews(
             name=str(data.get("name", "")),
             api=str(data.get("api", "")),
@@ -181,14 +188,8 @@ def decode_news(status: bytes) -> NodeNews:
             modules={str(name): str(text) for name, text in data.get("modules", {}).items()},
             run_s={str(name): float(run_s) for name, run_s in data.get("run_s", {}).items()},
             running={str(name): int(count) for name, count in data.get("running", {}).items()},
-            max_running={str(name): int(count) for name, count in data.get("max_running", {}).items()},
-            adaptive_limits={
-                str(name): AdaptiveLimit(int(tasks), Bottleneck(why))
-                for name, (tasks, why) in data.get("adaptive_limits", {}).items()
-            },
-            max_rate={str(name): float(rate) for name, rate in data.get("max_rate", {}).items()},
             limits=_decode_limits(data.get("limits")),
-            index=replace(index, limited=limited),
+            index=replace(index, reasons=_decode_reasons(data.get("reasons", ()))),
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),

@@ -13,7 +13,9 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from quorate.cluster.node.monitoring.health import is_upgrade_stalled, ledger_loss, pending_upgrade, problems_of
-from quorate.cluster.values.views import MachineView, NodeView
+from quorate.cluster.node.queues.queue_counts import OTHERS
+from quorate.cluster.values.log.reasons import FAULTS, Cause
+from quorate.cluster.values.views import MachineView, NodeView, QueueView
 
 MEBIBYTE = 1 << 20
 DISK_FREE_MIN = 1 << 30  # the journal allocates 64 MiB at a time, and a snapshot is as large as the ledger
@@ -24,22 +26,25 @@ MEMORY_SHARE_MAX = 0.9
 CORES_MIN = 1.0
 CLOCKS_APART_MS = 1_000  # clock skew shifts purges, delays and displayed times
 CLOCKS_FAR_APART_MS = 30_000
+STALL_S = 60.0  # a queue is stalled if a task has waited this long for no recorded reason, and none is running
 CERTIFICATE_SOON = timedelta(days=30)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One problem. `about` is a node, "cluster", "Kafka" or "disk"."""
+    """One problem. `about` is a node, a handler, "cluster", "Kafka" or "disk"."""
 
     is_wrong: bool
     about: str
     sentence: str
 
 
-def diagnose(nodes: Sequence[NodeView], machines: Sequence[MachineView], now: datetime) -> list[Finding]:
+def diagnose(
+    nodes: Sequence[NodeView], machines: Sequence[MachineView], now: datetime, queues: Sequence[QueueView] = ()
+) -> list[Finding]:
     """Return the findings, errors first. The clock readings in `machines` must refer to the same moment."""
     found = [Finding(is_wrong=one.is_wrong, about=one.about, sentence=one.sentence) for one in problems_of(nodes)]
-    found += [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines)]
+    found += [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines), *_queues(queues, now)]
     found += [
         Finding(is_wrong=is_upgrade_stalled(nodes), about="cluster", sentence=line) for line in pending_upgrade(nodes)
     ]
@@ -76,6 +81,20 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
         yield Finding(
             is_wrong=True, about="cluster", sentence="there is no leader: start enough voters to form a quorum"
         )
+
+
+def _queues(queues: Sequence[QueueView], now: datetime) -> Iterator[Finding]:
+    """Find the tasks that wait for a reason that no operator has chosen. A limit or a pause is not a problem."""
+    for queue in queues:
+        about, tasks = f"handler {queue.handler}", f"{queue.waiting:,} {'task' if queue.waiting == 1 else 'tasks'}"
+        is_old = 0 < queue.since_ms < 1000 * (now.timestamp() - STALL_S)
+        if any(queue.reason == cause.queue_code for cause in FAULTS):
+            yield Finding(is_wrong=True, about=about, sentence=f"{tasks} cannot start: {queue.detail}")
+        elif is_old and queue.reason in (Cause.NO_WORKER.queue_code, Cause.OUTAGE.queue_code):
+            yield Finding(is_wrong=False, about=about, sentence=f"{tasks} cannot start: {queue.detail}")
+        elif is_old and queue.waiting and not (queue.reason or queue.running) and queue.handler != OTHERS:
+            sentence = f"the queue is stalled with {tasks}, and no node reports a reason: see the nodes' logs"
+            yield Finding(is_wrong=False, about=about, sentence=sentence)
 
 
 def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:

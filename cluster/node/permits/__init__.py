@@ -9,8 +9,8 @@ that does not fit stays in its queue, and a *waiter* keeps a *place* for it in t
     account.py        a node's side of the table: what it holds, and the commands that it sends
     task_permits.py   the permit of each task in flight
     waiters.py        a node's places in the lines
-    awaited.py        the limit that `quorate explain` names
+    limit_reasons.py  the reason that is recorded for a task that does not fit
     named_view.py     the limits that `quorate limit list` shows
 
-`dispatch/limiting.py` connects them to the dispatcher.
+`dispatch/holds/limiting.py` connects them to the dispatcher.
 """

@@ -21,12 +21,16 @@ REPEAT_S = 0.1
 
 
 class Take(NamedTuple):
-    """A request for the permits of `records`, which have these `costs`. `waiter` is its position in the lines."""
+    """A request for the permits of `records`, which have these `costs`. `waiter` is its position in the lines.
+
+    With `is_claimed`, the tasks are in flight already and wait only for their permits.
+    """
 
     records: RawRecords
     costs: Sequence[int]
     needs: Sequence[Need]
     waiter: int
+    is_claimed: bool = False
 
 
 @dataclass(slots=True)

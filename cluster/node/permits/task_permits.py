@@ -1,5 +1,7 @@
 """The permit of each limited task in flight on this node, from its grant until its record is settled.
 
+A task holds a permit only while it can run. While it waits for its check, its permit is *missing*.
+
 A rate usually protects a service, which counts a request when it arrives. That is after the task has started, and
 normally before it ends. A task therefore spends its units at its end, but no later than a short *margin* after its
 start, so that a long task does not lower the rate.
@@ -30,6 +32,7 @@ class _Permit:
     cost: int
     needs: Sequence[Need]
     has_run: bool = False
+    is_missing: bool = False
 
 
 class TaskPermits:
@@ -51,12 +54,35 @@ class TaskPermits:
         self._permits[key] = _Permit(self.account.session, origin.queue.handler, cost, needs)
         self._keys[origin, offset] = key
 
+    def defer(self, origin: RecordOrigin, offset: int, key: int) -> None:
+        """Record a task that is delivered without its permit, and must get one before it runs."""
+        self.issue(origin, offset, key, 0, ())
+        self._permits[key].is_missing = True
+
+    def is_missing(self, key: int) -> bool:
+        return key in self._permits and self._permits[key].is_missing
+
+    def is_held(self, key: int) -> bool:
+        return key in self._permits and not self._permits[key].is_missing
+
+    def is_awaited(self, origin: RecordOrigin, offset: int) -> bool:
+        """Return whether this record is in flight without a permit."""
+        return (origin, offset) in self._keys and self.is_missing(self._keys[origin, offset])
+
+    def give_up(self, keys: Iterable[int]) -> None:
+        """Refund the permits of tasks that must wait before they can run."""
+        for permit in (self._permits[key] for key in keys if key in self._permits):
+            if permit.session == self.account.session:
+                self.refund(permit.cost, permit.needs)
+            permit.needs, permit.is_missing = (), True
+
     def may_start(self, task: Task) -> bool:
-        """Return False if the task has a permit that was already used, or that belongs to a closed session."""
+        """Return False if the task's permit is missing, was already used, or belongs to a closed session."""
         permit = self._permits.get(task.key)
         if permit is None:
             return True
-        return not permit.has_run and permit.session == self.account.session and task.lease in (0, permit.session)
+        is_unused = not (permit.has_run or permit.is_missing)
+        return is_unused and permit.session == self.account.session and task.lease in (0, permit.session)
 
     def is_look_due(self, now: float) -> bool:
         """Return whether the caller should get the running tasks from the executor, and pass them to `running`."""

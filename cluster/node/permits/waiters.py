@@ -9,25 +9,41 @@ time at which their tasks were first held back, and all lines are in that order.
 A place whose turn has come is kept only for the waiter's *patience*, in case the task still needs a worker slot or
 another limit. The patience doubles whenever it runs out, so a task that needs several scarce things gets them together
 in the end, but a task that waits for a long time reserves nothing else.
+
+A *proxy* waits for a tenant's limit on behalf of the nodes that could borrow the task. It ends when its turn comes.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
 from itertools import count
+from typing import NamedTuple
 
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.needs import Need
 from quorate.cluster.node.permits.permits_table import EVERYTHING
+from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordOrigin
+from quorate.consensus import Claim
 from quorate.executor.handlers.limit import TENANT
 
 PATIENCE_S, PATIENCE_MAX_S = 0.25, 2 * 86_400.0
 SLOT_PATIENCE_MAX_S = 60.0  # another node may have a free slot, so one that has none must not hold up the line for long
 FULL_TABLE_POLL_S = 1.0
+
+
+class ReservedTask(NamedTuple):
+    """The task that a reservation belongs to. `claims` has its claim, if it had one when it began to wait."""
+
+    key: int
+    cost: int
+    origin: RecordOrigin
+    envelope: Envelope | None
+    claims: Sequence[Claim]
 
 
 @dataclass(slots=True, eq=False)
@@ -37,6 +53,7 @@ class Waiter:
     Attributes:
         queue: The task's queue, which is served first when the turn has come.
         need: The limit that it waits for.
+        task: None until the task's record has been read. The waiter reserves one unit meanwhile.
         units: How much it needs of that limit.
         places: The subjects in whose lines it is.
         parked: The other queues of its handler and tenant that the dispatcher has tried since.
@@ -49,6 +66,8 @@ class Waiter:
     queue: QueueId
     need: Need
     patience_s: float
+    is_proxy: bool
+    task: ReservedTask | None = None
     units: int = 0
     places: set[str] = field(default_factory=set)
     parked: dict[QueueId, None] = field(default_factory=dict)
@@ -58,19 +77,17 @@ class Waiter:
 
 
 class Waiters:
-    """This node's waiters, at most one for each handler and tenant.
+    """This node's waiters, at most one for each handler and tenant. `on_end` is called with each one that ends.
 
     Attributes:
         blocking: By handler, the waiter that holds back all of its tasks.
         ready: By handler, the waiters whose turn has come, as an ordered set. The caller may remove entries.
-        woken: An ordered set of the queues that no longer wait. The caller clears it.
     """
 
-    def __init__(self, account: Account) -> None:
-        self._account = account
+    def __init__(self, account: Account, on_end: Callable[[Waiter], None]) -> None:
+        self._account, self._on_end = account, on_end
         self.blocking: dict[str, Waiter] = {}
         self.ready: dict[str, dict[Waiter, None]] = {}
-        self.woken: dict[QueueId, None] = {}
         self._waiters: dict[tuple[str, str], Waiter] = {}
         self._by_subject: dict[str, dict[Waiter, None]] = {}
         self._timers: list[tuple[float, int, Waiter]] = []  # a heap, in which some entries are outdated
@@ -93,14 +110,17 @@ class Waiters:
         """Return the waiter of the queue's handler and tenant."""
         return self._waiters.get((queue.handler, queue.tenant))
 
-    def wait(self, queue: QueueId, need: Need, cost: int, now: float, now_ms: int) -> None:
+    def wait(
+        self, queue: QueueId, need: Need, task: ReservedTask | None, now: float, now_ms: int, *, is_proxy: bool = False
+    ) -> None:
         """Take a place for the queue's first task. If it already has a waiter, that keeps its other places for now."""
         if (waiter := self.of(queue)) is None:
-            number, patience_s = self._missed.pop(queue, (self._account.next_position(now_ms), PATIENCE_S))
-            waiter = self._waiters[queue.handler, queue.tenant] = Waiter(number, queue, need, patience_s)
+            number, patience_s = self._missed.get(queue) or (self._account.next_position(now_ms), PATIENCE_S)
+            waiter = self._waiters[queue.handler, queue.tenant] = Waiter(number, queue, need, patience_s, is_proxy)
             self._account.waiters.add(waiter.number)
         self._unlist(waiter)
-        waiter.need, waiter.units, waiter.has_turn = need, need.units(cost), False
+        waiter.task = task or waiter.task
+        waiter.need, waiter.units, waiter.has_turn = need, need.units(waiter.task.cost if waiter.task else 1), False
         waiter.places.add(need.subject)
         waiter.patient_until_s = now + waiter.patience_s if len(waiter.places) > 1 else math.inf
         self._account.set_place(need.subject, waiter.number, waiter.units)
@@ -121,7 +141,9 @@ class Waiters:
         del self._waiters[waiter.queue.handler, waiter.queue.tenant]
         self._account.waiters.remove(waiter.number)
         waiter.due_s = math.inf
-        self.woken |= {waiter.queue: None, **waiter.parked}
+        if not waiter.is_proxy:
+            self._missed.pop(waiter.queue, None)
+        self._on_end(waiter)
 
     def poll(self, now: float, now_ms: int) -> None:
         """Examine the waiters whose subjects have changed or whose time has come."""
@@ -153,14 +175,17 @@ class Waiters:
             longest_s = max(SLOT_PATIENCE_MAX_S, waiter.patience_s) if waiter.has_turn else PATIENCE_MAX_S
             waiter.patience_s = min(2 * waiter.patience_s, longest_s)
             if waiter.has_turn:
-                self._missed[waiter.queue] = waiter.number, waiter.patience_s
                 self.end(waiter)
+                self._missed[waiter.queue] = waiter.number, waiter.patience_s
                 return
             self._leave(waiter, waiter.places - {waiter.need.subject})
             waiter.patient_until_s = math.inf
         turn_s = math.inf if waiter.has_turn else self._turn_s(waiter, now, now_ms)
         if turn_s <= now:
             waiter.has_turn, turn_s = True, math.inf
+            if waiter.is_proxy:
+                self.end(waiter)
+                return
             waiter.patient_until_s = now + min(waiter.patience_s, SLOT_PATIENCE_MAX_S)
             self.ready.setdefault(waiter.queue.handler, {})[waiter] = None
         if (due_s := min(turn_s, waiter.patient_until_s)) < waiter.due_s:

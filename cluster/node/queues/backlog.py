@@ -46,7 +46,6 @@ class Backlog:
     ) -> None:
         self._submits = submits
         self._limits = limits
-        self._lane_for = lane_for
         self._partition_count = partition_count
         # The last count and its statuses share one attribute, so that another thread always reads a matching pair.
         self._latest: tuple[ClusterBacklog, Sequence[NodeNews]] = ClusterBacklog(), ()
@@ -78,4 +77,4 @@ class Backlog:
     def queues(self) -> QueuesView:
         """Return the waiting and running tasks by handler, as of the last `count`."""
         backlog, statuses = self._latest
-        return QueueCounter(backlog, statuses, self._limits.state(), self._lane_for, int(time.time() * 1000)).view()
+        return QueueCounter(backlog, statuses, int(time.time() * 1000)).view()

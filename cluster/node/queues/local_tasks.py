@@ -1,4 +1,4 @@
-"""Builds this node's reply when a node asks it for its waiting or its running tasks.
+"""Builds this node's reply when a node asks it for its waiting or its running tasks, or why a task waits.
 
 For *running* tasks, the reply describes a page of the tasks that the local executor is running.
 
@@ -15,7 +15,7 @@ from dataclasses import replace
 from itertools import islice
 
 from quorate.cluster.node.flow.flow_thread import FlowThread
-from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply
+from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply, Why
 from quorate.cluster.node.queues.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import tasks_topic
@@ -57,8 +57,10 @@ class LocalTasks:
     def __init__(self, name: str, prefix: str, flow: FlowThread, executor: Executor) -> None:
         self._name, self._prefix, self._flow, self._executor = name, prefix, flow, executor
 
-    def reply(self, query: Query) -> Reply:
+    def reply(self, query: Query | Why) -> Reply:
         """Return this node's part of the answer. An empty `query.handler` matches every handler."""
+        if isinstance(query, Why):
+            return Reply(reasons=self._flow.reasons(*query))
         if query.state == WAITING:
             running = [task.key for task in self._executor.longest(RUNNING_MAX) if query.handler in ("", task.handler)]
             return Reply(

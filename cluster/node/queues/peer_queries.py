@@ -14,7 +14,7 @@ import secrets
 import time
 from collections.abc import Callable
 
-from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, decode_message, encode_message
+from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, Why, decode_message, encode_message
 from quorate.cluster.node.queues.unfinished_pages import Query
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
@@ -34,11 +34,11 @@ class PeerQueries:
         self,
         address: str,
         ledger: KeyService,
-        answer: Callable[[Query], Reply],
+        answer: Callable[[Query | Why], Reply],
         failed: Callable[[BaseException], None],
     ) -> None:
         self._address, self._ledger, self._answer = address, ledger, answer
-        self._queries: queue.SimpleQueue[tuple[str, int, Query]] = queue.SimpleQueue()
+        self._queries: queue.SimpleQueue[tuple[str, int, Query | Why]] = queue.SimpleQueue()
         self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open query
         self._thread = OnDemandThread("queue-queries", self._answer_all, failed)
         self.stop = self._thread.stop
@@ -55,7 +55,7 @@ class PeerQueries:
 
         self._ledger.on_message = receive
 
-    def ask(self, query: Query, timeout_s: float) -> dict[str, Reply]:
+    def ask(self, query: Query | Why, timeout_s: float) -> dict[str, Reply]:
         """Return the replies by peer address, including this node's. Nodes that do not reply in time are omitted."""
         deadline = time.monotonic() + min(timeout_s, REPLY_WAIT_S_MAX)
         number, peers = secrets.randbits(60), self._ledger.linked() - {self._address}
@@ -77,7 +77,7 @@ class PeerQueries:
         match decode_message(data):
             case number, Reply() as reply if (inbox := self._replies.get(number)) is not None:
                 inbox.put((peer, reply))
-            case number, Query() as query if self._queries.qsize() < QUERIES_MAX:
+            case number, (Query() | Why()) as query if self._queries.qsize() < QUERIES_MAX:
                 self._queries.put((peer, number, query))
                 self._thread.start()
 

@@ -1,4 +1,4 @@
-"""The messages with which a node asks the other nodes for their waiting and running tasks.
+"""The messages with which a node asks the other nodes for their waiting and running tasks, or why one waits.
 
 They use the connections between nodes and may be lost. A reply names waiting tasks only by offset, and the asking node
 reads them from Kafka, so that large bodies do not delay Raft's messages.
@@ -15,6 +15,9 @@ from typing import NamedTuple
 import msgpack
 
 from quorate.cluster.node.queues.unfinished_pages import Position, Query
+from quorate.cluster.values.formats.log_record import decode_queue
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Reason, reason_from_row, reason_to_row
 from quorate.cluster.values.views import UnfinishedView
 
 MAGIC = b"\xc1Q"  # no msgpack value starts like this, which tells these from the other messages between nodes
@@ -32,8 +35,15 @@ class PartitionOffsets(NamedTuple):
     has_more: bool
 
 
+class Why(NamedTuple):
+    """Asks why a node does not start the task with this key, which belongs to `queue`."""
+
+    queue: QueueId
+    key: int
+
+
 class Reply(NamedTuple):
-    """One node's answer to a `Query`.
+    """One node's answer to a `Query` or a `Why`.
 
     Attributes:
         owned: The numbers of the partitions that the node owns and has indexed.
@@ -41,6 +51,7 @@ class Reply(NamedTuple):
         running_keys: For waiting tasks, the keys that are running on the node and so must not be listed.
         tasks: For running tasks, the first ones after the cursor.
         stop: The position in the list of the first running task that did not fit into `tasks`, or None if all fit.
+        reasons: The answer to a `Why`.
     """
 
     owned: Sequence[int] = ()
@@ -48,30 +59,35 @@ class Reply(NamedTuple):
     running_keys: Sequence[int] = ()
     tasks: Sequence[UnfinishedView] = ()
     stop: Position | None = None
+    reasons: Sequence[Reason] = ()
 
 
-def encode_message(number: int, message: Query | Reply) -> bytes:
+def encode_message(number: int, message: Query | Why | Reply) -> bytes:
     """Encode a message. A reply has the `number` of its query."""
-    if isinstance(message, Query):
-        return MAGIC + bytes(msgpack.packb(["Query", number, *message]))
-    owned, parts, keys, tasks, stop = message
-    return MAGIC + bytes(msgpack.packb(["Reply", number, owned, parts, keys, list(map(astuple, tasks)), stop]))
+    if not isinstance(message, Reply):
+        return MAGIC + bytes(msgpack.packb([type(message).__name__, number, *message]))
+    owned, parts, keys, tasks, stop, reasons = message
+    rows = list(map(astuple, tasks)), stop, list(map(reason_to_row, reasons))
+    return MAGIC + bytes(msgpack.packb(["Reply", number, owned, parts, keys, *rows]))
 
 
-def decode_message(data: bytes) -> tuple[int, Query | Reply] | None:
+def decode_message(data: bytes) -> tuple[int, Query | Why | Reply] | None:
     """Return the number and the message, or None if it is damaged. Fields that later versions add are ignored."""
     try:
         match msgpack.unpackb(data[len(MAGIC) :]):
             case ["Query", int(number), str(state), str(handler), str(tenant), bool(args), str(cursor), int(limit), *_]:
                 # `Query.of` hashes the tenant. This one is hashed already, so it is set afterward.
                 return number, Query.of(state, handler, "", args, cursor, limit)._replace(tenant=tenant)
-            case ["Reply", int(number), list(owned), list(parts), list(keys), list(tasks), stop, *_]:
+            case ["Why", int(number), queue, int(key), *_]:
+                return number, Why(decode_queue(queue), key)
+            case ["Reply", int(number), list(owned), list(parts), list(keys), list(tasks), stop, *more]:
                 return number, Reply(
                     owned,
                     [PartitionOffsets(*part[:3]) for part in parts],
                     keys,
                     [UnfinishedView(**dict(zip(_VIEW_FIELDS, task, strict=False))) for task in tasks],
                     stop and (stop[0], stop[1]),
+                    tuple(filter(None, map(reason_from_row, more[0] if more else ()))),
                 )
     except Exception:  # msgpack raises several unrelated classes for broken bytes
         return None

@@ -4,7 +4,7 @@ The node that answers collects what it knows in `TaskFacts`, and `explain` turns
 machine-readable *code*. The first sentence says where the task is. The others give further obstacles and advice.
 
 A task first waits in Kafka, in a delay tier if it is delayed. A task that is due is dispatched to a node's executor,
-which queues it in its lane until a worker is free.
+which queues it in its lane until a worker is free. Why a due task waits is not worked out here: the nodes record it.
 """
 
 from __future__ import annotations
@@ -13,18 +13,24 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 
-from quorate.cluster.node.limits.limit_commands import Change, Kind
+from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
-from quorate.cluster.node.permits.awaited import Awaited
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.formats.history_block import RunState
+from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 from quorate.cluster.values.views import RunView, WhyView
-from quorate.executor import LaneStatistics, TaskPlace
+from quorate.executor import TaskPlace
 from quorate.executor.stats import RunningTask
 
 GUARANTEES = "docs/use/guarantees.md"
+ADVICE = {
+    Cause.FAILING_WORKERS: "`quorate handlers list` and the node's log have the details",
+    Cause.MEMORY: "add memory, or reduce --workers",
+    Cause.UPGRADE: "finish the rolling upgrade",
+    Cause.BUSY: "`quorate lanes` shows the backlog; add nodes or workers to reduce it",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,18 +46,12 @@ class TaskFacts:
         purged: The operators' commands that have dropped the queued tasks of its handler, lane or tenant.
         is_handler_known: Whether some node has its handler.
         in_executor: Its state in this node's executor, queued or running, if it was dispatched here.
-        local_handler_load: For a task that has not been dispatched, the state that it would have in this node's
-            executor. It gives the handler's concurrency limit and number of running tasks on this node.
-        dispatched_count: How many tasks of its handler are dispatched in the cluster.
-        lane_here: The load of its lane on this node.
+        reasons: What the nodes have recorded about its wait, most important first.
         backlog: The backlog of its lane in the cluster.
         is_search_complete: Whether the search for its record finished in time.
         in_doubt_since_ms: Since when it has been in doubt.
         runs: Its past runs, newest first.
-        cluster_limit: Its handler's cluster-wide concurrency limit, or 0.
-        rate_limit: Its handler's cluster-wide limit of starts per minute, or 0.
         tenant: The digest of its tenant ID, if that is known.
-        awaited: The named limit or per-tenant limit that has no room for it.
         longest_running: The longest-running task in its lane on this node.
         waits_for: The first unfinished task with its order key, unless that is the task itself.
         predecessors: How many unfinished tasks with its order key come before it.
@@ -68,18 +68,13 @@ class TaskFacts:
     purged: Sequence[Change] = ()
     is_handler_known: bool = True
     in_executor: TaskPlace | None = None
-    local_handler_load: TaskPlace | None = None
-    dispatched_count: int = 0
-    lane_here: LaneStatistics | None = None
+    reasons: Sequence[Reason] = ()
     backlog: LaneBacklog | None = None
     has_leader: bool = True
     is_search_complete: bool = True
     in_doubt_since_ms: int = 0
     runs: Sequence[RunView] = ()
-    cluster_limit: int = 0
-    rate_limit: int = 0
     tenant: str = ""
-    awaited: Awaited | None = None
     longest_running: RunningTask | None = None
     waits_for: TaskStatus | None = None
     predecessors: int = 0
@@ -142,14 +137,44 @@ class _Explainer:
         elif not is_due:
             then = "will run" if status.when_due == WhenDue.RUN else "will be queued in its lane"
             yield "delayed", f"the task is delayed and {then} at {self._format_time(status.due_ms)}"
-        obstacles = list(self._obstacles())
-        yield from obstacles
-        if is_due and not obstacles:
+        obstacles = self._all_obstacles("the task is queued")
+        if not obstacles and status.state is TaskState.WAITING and status.attempt:
+            # An attempt has started, but the task is neither running nor waiting for a retry.
+            where = f"on {status.node}" if status.node else "on a node that is gone"
+            yield (
+                "taken-over-soon",
+                f"attempt {status.attempt} {where} ended without reporting an outcome; "
+                "a node should take over the task within a few seconds",
+            )
+        elif is_due and not obstacles:
             yield self._queued()
+        yield from obstacles
+
+    def _all_obstacles(self, subject: str) -> list[tuple[str, str]]:
+        """Return one sentence for each code. Busy workers are mentioned only if nothing else holds the task back."""
+        found = dict.fromkeys(self._obstacles())
+        codes = {code for code, _ in found}
+        for reason in self._facts.reasons:
+            if (code := reason.cause.task_code) not in codes and not (reason.cause is Cause.BUSY and found):
+                codes.add(code)
+                found[code, f"{subject}: {self._reason_text(reason)}"] = None
+        return list(found)
+
+    def _reason_text(self, reason: Reason) -> str:
+        text, backlog = reason.text, self._facts.backlog
+        if reason.until_ms:
+            text += f", so it cannot start before {self._format_time(reason.until_ms)}"
+        if reason.cause is Cause.BUSY:
+            if backlog is not None and backlog.records > 1:
+                work = f" (about {_duration(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""
+                text += f", with {backlog.records - 1} other tasks{work}"
+            text += self._longest_running_text()
+        advice = "see `quorate limit list`" if reason.limit else ADVICE.get(reason.cause)
+        return f"{text}; {advice}" if advice else text
 
     def _obstacles(self) -> Iterator[tuple[str, str]]:
-        """Yield the obstacles that keep the task from running even when it is due."""
-        facts, status = self._facts, self._facts.status
+        """Yield the obstacles that the ledger shows. They apply even to a task that is not due."""
+        facts = self._facts
         if not facts.has_leader:
             yield (
                 "no-majority",
@@ -177,34 +202,9 @@ class _Explainer:
                 f"no node has a handler {facts.handler!r}: deploy it, or send its tasks to another handler with "
                 f"`quorate handlers rename {facts.handler} NEW`",
             )
-        if facts.awaited and status.due_ms <= facts.now_ms:
-            yield self._awaited_limit(facts.awaited)
-        elif status.state is TaskState.WAITING and status.attempt:
-            # An attempt has started, but the task is neither running nor waiting for a retry.
-            where = f"on {status.node}" if status.node else "on a node that is gone"
-            yield (
-                "taken-over-soon",
-                f"attempt {status.attempt} {where} ended without reporting an outcome; "
-                "a node should take over the task within a few seconds",
-            )
-
-    def _awaited_limit(self, awaited: Awaited) -> tuple[str, str]:
-        need, units, used, free_ms = awaited
-        if need.name.startswith(f"{Kind.TENANT}:"):
-            return (
-                "tenant-limit",
-                f"the task is waiting for other tasks of its tenant: handler {self._facts.handler!r} has a concurrency "
-                f"limit of {need.size} per tenant (see `quorate limit list`)",
-            )
-        until = f", so it cannot start before {self._format_time(free_ms)}" if free_ms else ""
-        return (
-            "named-limit",
-            f"the task is waiting for {need.name}, which allows {need.limit.describe(need.size)}: "
-            f"it needs {units:,}, and {used:,} {'is' if used == 1 else 'are'} used{until}",
-        )
 
     def _queued(self) -> tuple[str, str]:
-        """Explain a task that is due, has a handler and is not paused."""
+        """Explain a task that is due, and that nothing is recorded to hold back."""
         facts = self._facts
         if facts.overdue_ms:
             return (
@@ -212,18 +212,8 @@ class _Explainer:
                 f"the task has been due since {self._format_time(facts.overdue_ms)}, but is still in a delay topic. If this lasts, "
                 "the node that owns its partition is behind, restarting or unable to reach Kafka (see `quorate nodes`)",
             )
-        if facts.lane and facts.backlog is not None:
-            if limit := self._handler_limit(facts.local_handler_load):
-                return "handler-limit", f"the task is queued: {limit}"
-            backlog = facts.backlog
-            work = f" (about {_duration(backlog.seconds)} of work)" if backlog.seconds >= 1 else ""
-            if backlog.records > 1:
-                return (
-                    "lane-full",
-                    f"the task is queued in lane {facts.lane} with {backlog.records - 1} other tasks{work}{self._longest_running_text()}. "
-                    "`quorate lanes` shows the backlog; add nodes or workers to reduce it",
-                )
-            return "next", f"the task is next in lane {facts.lane} and should start shortly"
+        if facts.lane:
+            return "next", f"the task is queued in lane {facts.lane}, and no node reports a reason to hold it back"
         if not facts.is_search_complete:
             return (
                 "not-found",
@@ -257,59 +247,9 @@ class _Explainer:
                 f"the task has been running {where}{process} for {_duration(in_executor.running_s)}{progress_text.rstrip()}",
             )
         else:
-            yield from self._in_queue(in_executor, where)
-
-    def _in_queue(self, in_executor: TaskPlace, where: str) -> Iterator[tuple[str, str]]:
-        """Explain a task that is queued in this node's executor."""
-        facts = self._facts
-        if facts.paused:
-            yield from self._obstacles()
-            return
-        if limit := self._handler_limit(in_executor):
-            yield "handler-limit", f"the task is queued {where}: {limit}"
-            return
-        lane = facts.lane_here
-        if lane is not None and not (lane.running or lane.queued):
-            yield (
-                "between",
-                f"the task is {where} but is not running: its next step is waiting for a reply from the ledger or Kafka",
-            )
-            return
-        if lane is None:
-            yield "lane-full", f"the task is queued {where}"
-            return
-        load = f": its lane has {lane.slots} worker slots, with {lane.running} tasks running and {lane.queued} queued"
-        yield "lane-full", f"the task is queued {where}{load}{self._longest_running_text()}"
-
-    def _handler_limit(self, here: TaskPlace | None) -> str:
-        """Describe the limit that holds back the handler's tasks, or return "" if none does.
-
-        `here` has the handler's concurrency limit and running tasks on this node, if they are known.
-        """
-        facts = self._facts
-        running = here.handler_running if here else 0
-        is_full = here.handler_max <= running if here else False
-        # `handler_max` is 0 if there is no limit, but also while the other nodes hold all of a cluster-wide limit. So
-        # `is_full` counts only if the handler has a task running on this node, or this task is queued on it.
-        is_held_back_here = is_full and (running or facts.in_executor)
-        if facts.cluster_limit and (facts.dispatched_count >= facts.cluster_limit or is_held_back_here):
-            return (
-                f"handler {facts.handler!r} has a cluster-wide concurrency limit of {facts.cluster_limit} "
-                f"(see `quorate limit list`), with {running} running on this node"
-            )
-        if here and here.handler_max and is_full:
-            return (
-                f"handler {facts.handler!r} has reached its concurrency limit on this node, "
-                f"with {running} running (see its `max_running` option and `quorate limit list`)"
-            )
-        if here and (limit := here.adaptive_limit):
-            return (
-                f"this node runs only {limit.tasks} tasks of {facts.handler!r} at a time, because "
-                f"{limit.bottleneck.why}; more workers would not help (see `quorate lanes --why`)"
-            )
-        if facts.rate_limit:
-            return f"handler {facts.handler!r} has a cluster-wide rate limit of {facts.rate_limit} per minute (see `quorate limit list`)"
-        return ""
+            yield from self._all_obstacles(f"the task is queued {where}") or [
+                ("between", f"the task is {where}, and waits for a reply from its worker, the ledger or Kafka")
+            ]
 
     def _longest_running_text(self) -> str:
         """Return a sentence to append about the lane's longest-running task, or ""."""

@@ -13,7 +13,7 @@ returns the facts with more fields filled in.
 1. Look up the task's status.
 2. Find its envelope. If the task is not dispatched to this node, search Kafka.
 3. Read the task's earlier runs from the history.
-4. Add the pauses and limits that apply to it, and the load of its lane.
+4. Ask the nodes why they do not start it, and add the pauses and purges that apply to it.
 
 `node/task_status/explanation.py` then turns the facts into sentences.
 """
@@ -30,13 +30,10 @@ from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.limits.limits_table import LimitsState
-from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.node.limits.totals import RATE, TOTAL, totals_of
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
-from quorate.cluster.node.permits.awaited import Awaited, awaited_limit
-from quorate.cluster.node.permits.needs import needs_of
-from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.queues.peer_queries import PeerQueries
+from quorate.cluster.node.queues.queue_messages import Why
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.explanation import TaskFacts, explain
 from quorate.cluster.node.task_status.last_failure import with_last_failure
@@ -44,6 +41,8 @@ from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import deciding
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
@@ -72,7 +71,7 @@ class Explanations:
         submits: Has the latest count of the cluster's backlog.
         others: Has the status that each node has recently broadcast.
         orders: Lists the tasks of each order key (see `_with_order`).
-        permits: The usage of the named limits.
+        peers: Asks all nodes why they do not start a task.
         limits: Returns the operators' current pauses, purges and limits.
         lane_for: Returns the lane for a handler and a task's `kind`.
     """
@@ -90,7 +89,7 @@ class Explanations:
         submits: Submits,
         others: OtherNodes,
         orders: OrderTable,
-        permits: PermitsTable,
+        peers: PeerQueries,
         *,
         limits: Callable[[], LimitsState],
         lane_for: Callable[[str, str], Lane],
@@ -98,7 +97,7 @@ class Explanations:
         self._name, self._ledger, self._executor, self._flow = name, ledger, executor, flow
         self._tasks, self._delays, self._stored, self._history = tasks, delays, stored, history
         self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
-        self._orders, self._permits = orders, permits
+        self._orders, self._peers = orders, peers
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
@@ -117,7 +116,7 @@ class Explanations:
         runs = self._runs(key, facts.submitted_ms, deadline)
         if runs and not facts.handler:
             facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
-        facts = self._with_limits(replace(facts, runs=runs))
+        facts = self._with_rules(replace(facts, runs=runs))
         # The status says "running" even while the task is still queued in the executor.
         is_queued_in_executor = facts.in_executor is not None and facts.in_executor.running_s is None
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
@@ -139,16 +138,17 @@ class Explanations:
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
-        envelope = self._flow.envelope(status.key)
-        if envelope is None:  # the task is not dispatched to this node
+        envelope, origin = self._flow.envelope(status.key), self._flow.origin(status.key)
+        if envelope is None or origin is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
-        if status.state is not TaskState.RUNNING:  # dispatched to this node, but not in its executor
-            return self._with_backlog(facts, envelope)
-        # `place` only reads: it returns the task's place in the executor, which is either queued or running.
-        place = self._executor.place(status.key, envelope.handler, envelope.kind)
-        return replace(
-            facts, handler=envelope.handler, submitted_ms=envelope.submitted_ms, envelope=envelope, in_executor=place
-        )
+        facts = self._with_backlog(replace(facts, tenant=origin.queue.tenant), envelope)
+        place = None
+        if status.state is TaskState.RUNNING:
+            # `place` only reads: it returns the task's place in the executor, which is either queued or running.
+            place = self._executor.place(status.key, envelope.handler, envelope.kind)
+        is_running = place is not None and place.running_s is not None
+        reasons = () if is_running else deciding([self._flow.reasons(origin.queue, status.key)])
+        return replace(facts, in_executor=place, reasons=reasons)
 
     def _with_record_from_kafka(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Search Kafka for the task's record, and add the facts from it."""
@@ -182,8 +182,13 @@ class Explanations:
             )
         queue, envelope = stored
         facts = self._with_order(facts, envelope.order, deadline)
-        awaited = self._awaited_limit(envelope, queue.tenant, facts.now_ms)
-        return self._with_backlog(replace(facts, tenant=queue.tenant, awaited=awaited), envelope)
+        facts = self._with_backlog(replace(facts, tenant=queue.tenant), envelope)
+        return self._with_reasons(facts, queue, deadline)
+
+    def _with_reasons(self, facts: TaskFacts, queue: QueueId, deadline: float) -> TaskFacts:
+        """Add the reasons that the nodes have recorded for a queued task."""
+        replies = self._peers.ask(Why(queue, facts.status.key), max(0.1, deadline - time.monotonic()) / 2)
+        return replace(facts, reasons=deciding(reply.reasons for reply in replies.values()))
 
     def _find_delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
         """Return the due time and the envelope of a task's newest record in the delay topics, or 0 and None."""
@@ -193,20 +198,10 @@ class Explanations:
                 return record.due_ms, decode_envelope(record.value)
         return 0, None
 
-    def _awaited_limit(self, envelope: Envelope, tenant: str, now_ms: int) -> Awaited | None:
-        """Return the limit that has no room for a queued task. A limit of each node counts if it is full on any."""
-        handler, rules = envelope.handler, OperatorRules.of(self._limits())
-        versions = self._others.directory().limits_with(handler, self._executor.handlers.get(handler))
-        declared = next(filter(None, versions), ())
-        nodes = [session.node for session in self._ledger.sessions() if session.open]
-        needs = (need for node in nodes for need in needs_of(handler, tenant, declared, rules, node))
-        return awaited_limit(self._permits, needs, envelope.cost, now_ms)
-
     def _with_backlog(self, facts: TaskFacts, envelope: Envelope) -> TaskFacts:
-        """Add the lane, its backlog and the handler's load, for a task that is not in the executor."""
+        """Add the task's record, its lane and that lane's backlog."""
         handler = envelope.handler
         lane = self._lane_for(handler, envelope.kind).value
-        has_handler = handler in self._executor.handlers
         return replace(
             facts,
             handler=handler,
@@ -214,9 +209,6 @@ class Explanations:
             envelope=envelope,
             lane=lane,
             backlog=self._submits.backlog(lane),
-            # A place includes the handler's running tasks and concurrency limit, even if the executor lacks the task.
-            local_handler_load=self._executor.place(facts.status.key, handler, envelope.kind) if has_handler else None,
-            dispatched_count=self._submits.cluster_backlog().dispatched.get(handler, 0),
         )
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
@@ -233,19 +225,16 @@ class Explanations:
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))
         return replace(facts, waits_for=first, predecessors=unfinished.index(facts.status.key))
 
-    def _with_limits(self, facts: TaskFacts) -> TaskFacts:
-        """Add the pauses, purges and limits that apply to the task, and the load of its lane on this node."""
+    def _with_rules(self, facts: TaskFacts) -> TaskFacts:
+        """Add the pauses and purges that apply to the task, and the longest-running task in its lane on this node."""
         limits, handler, key = self._limits(), facts.handler, facts.status.key
         lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
         tenants = {*limits.paused_tenants(), *limits.purged_tenants()}
         own_tenant = [f"tenant:{name}" for name in tenants if tenant_digest(name) == facts.tenant]
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
-        place = facts.in_executor or facts.local_handler_load  # both fields hold a result of `Executor.place`
-        if place is not None and place.lane is not None:
+        if (place := facts.in_executor) is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
         doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
-        # The cluster-wide limits, such as {"total:resize": 8, "rate:resize": 60}: 8 concurrently, 60 starts per minute.
-        cluster_limits = totals_of(limits)
         return replace(
             facts,
             paused=_commands_about(limits.paused.values(), subjects),
@@ -254,10 +243,7 @@ class Explanations:
             longest_running=next(
                 (task for task in self._executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
             ),
-            lane_here=self._executor.statistics().lanes.get(lane),
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
-            cluster_limit=cluster_limits.get(TOTAL + handler, 0),
-            rate_limit=cluster_limits.get(RATE + handler, 0),
         )
 
     def _runs(self, key: int, submitted_ms: int, deadline: float) -> tuple[RunView, ...]:

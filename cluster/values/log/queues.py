@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from quorate.cluster.values.log.reasons import Waiting
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.executor.encoding.payload import CallShape
 
@@ -76,17 +77,6 @@ class QueueCount(NamedTuple):
     ordered: int = 0
 
 
-class LimitedCount(NamedTuple):
-    """The tasks of a handler that a node holds back. `limit` is a name such as `limit:tokens`, or `PAUSED_TENANT`."""
-
-    handler: str
-    limit: str
-    tasks: int
-
-
-PAUSED_TENANT = ""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class IndexSummary:
     """A snapshot of a node's index.
@@ -96,14 +86,14 @@ class IndexSummary:
         partitions: The numbers of the task topic's partitions that are owned and have been read to their end once.
         index_bytes: The estimated size of the index, without cached bodies.
         cached_bytes: The estimated size of the cached record bodies.
-        limited: The tasks that wait for named limits or paused tenants.
+        reasons: Why tasks wait, as this node has recorded it.
     """
 
     counts: Sequence[QueueCount] = ()
     partitions: Sequence[int] = ()
     index_bytes: int = 0
     cached_bytes: int = 0
-    limited: Sequence[LimitedCount] = ()
+    reasons: Sequence[Waiting] = ()
 
 
 # Above this index size, new tasks are refused for the handlers that fill the index. At twice this size, the node stops

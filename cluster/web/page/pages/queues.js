@@ -26,7 +26,7 @@ function counts(snapshot) {
       { name: "Running", cell: linked("running"), kind: "num" },
       snapshot.queues.some((one) => one.in_doubt) && { name: "In doubt", cell: (one) => (one.in_doubt ? html`<a href="#doubts">${count(one.in_doubt)}</a>` : "0"), kind: "num" },
       { name: "Oldest", cell: (one) => ago(one.since_ms, snapshot.at_ms), kind: "num" },
-      { name: "Reason", cell: (one) => html`<span class=${["paused", "no-worker"].includes(one.reason) ? "odd" : ""}>${one.detail}</span>`, kind: "whole" },
+      { name: "Reason", cell: (one) => html`<span class=${["paused", "no-worker", "failing-workers", "memory", "no-quorum"].includes(one.reason) ? "odd" : ""}>${one.detail}</span>`, kind: "whole" },
     ],
   });
 }

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from quorate.cluster.node.dispatch.filling import GATHER_GAP_S
+from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Send, TierResult
 from quorate.cluster.node.dispatch.loan_messages import Ask, Loan, Offers, decode_message
 from quorate.cluster.node.limits.operator_rules import OperatorRules

@@ -10,11 +10,13 @@ until none has arrived for `GATHER_GAP_S`, which is therefore deducted from the 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
 from quorate.cluster.node.dispatch.borrower import Borrower
+from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import NodeState
 from quorate.cluster.node.dispatch.subqueue import Subqueue
@@ -22,6 +24,7 @@ from quorate.cluster.node.retries.retry_record import setbacks_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.executor.lanes.handler_queue import CALL_BYTES_MAX
 
 GATHER_GAP_S = 0.1
@@ -39,11 +42,8 @@ class _Batch:
     due_s: float = math.inf
 
 
-class Filling:
-    """The batches that are filling. `queue in filling` is true for a queue that is held back.
-
-    The caller sets such a queue aside. It appears in `Index.woken` when it gains tasks or its batch may start.
-    """
+class Filling(Hold):
+    """The batches that are filling. A queue is woken when it gains tasks or its batch may start."""
 
     def __init__(self, index: Index, borrower: Borrower, node: NodeState) -> None:
         self._index, self._borrower, self._node = index, borrower, node
@@ -51,13 +51,22 @@ class Filling:
         self._released: dict[HandlerKind, tuple[int, set[QueueId]]] = {}  # how many tasks may start, and their queues
         self._deadlines: list[tuple[float, HandlerKind]] = []  # a heap, in which some entries are outdated
 
-    def __contains__(self, queue: object) -> bool:
-        batch = self._batches.get((queue.handler, queue.kind)) if isinstance(queue, QueueId) else None
-        return batch is not None and queue in batch.queues
+    def __bool__(self) -> bool:
+        return bool(self._batches or self._released)
+
+    def reason(self, queue: QueueId) -> Reason | None:
+        batch = self._batches.get((queue.handler, queue.kind))
+        if batch is None or queue not in batch.queues or (declared := self._node.batch(queue.handler)) is None:
+            return None
+        return Reason(
+            Cause.BATCH, f"waiting up to {declared.wait_s:g} s for a batch of {declared.size:,} tasks to fill"
+        )
+
+    def blocks(self, queue: QueueId) -> bool:
+        return False  # `allow` must count the new tasks
 
     @property
-    def next_s(self) -> float | None:
-        """When `poll` is next due."""
+    def next_poll_s(self) -> float | None:
         return self._deadlines[0][0] if self._deadlines else None
 
     def applies_to(self, queue: QueueId) -> bool:
@@ -103,20 +112,21 @@ class Filling:
             allowed, queues = self._released.get((queue.handler, queue.kind), (0, set()))
             self._released[queue.handler, queue.kind] = allowed + tasks, queues | {queue}
 
-    def poll(self, now: float) -> None:
+    def poll(self, now: float, wall_ms: int) -> None:
         """Release the batches that have waited long enough."""
         while self._deadlines and self._deadlines[0][0] <= now:
             due_s, name = heappop(self._deadlines)
             if (batch := self._batches.get(name)) is not None and batch.due_s == due_s:
                 self._release(name, batch.tasks)
 
-    def prune(self) -> None:
+    def review(self, wall_ms: int) -> Iterator[int]:
         """Forget the released batches whose tasks have left in another way, such as a loan or a purge."""
         self._released = {
             name: (allowed, queues)
             for name, (allowed, queues) in self._released.items()
             if any(map(self._has_tasks, queues))
         }
+        yield len(self._released)
 
     def _has_tasks(self, queue: QueueId) -> bool:
         return bool(self._index.waiting_in(queue) or self._borrower.offered_in(queue))

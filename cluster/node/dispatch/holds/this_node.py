@@ -1,0 +1,73 @@
+"""Holds back the tasks that this node cannot take, whatever its workers could do. Other nodes may borrow them."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from quorate.cluster.node.dispatch.holds.hold import Hold
+from quorate.cluster.node.dispatch.instructions import NodeState
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Cause, Reason
+
+HANDLER_IN_FLIGHT_MAX = 20_000
+
+NO_HANDLER = Reason(Cause.NO_HANDLER, "no node has this handler")
+DRAINED = Reason(Cause.NO_WORKER, "every node that has this handler is drained or shutting down")
+NO_QUORUM = Reason(Cause.NO_QUORUM, "the nodes that have this handler cannot reach a quorum")
+
+
+class Availability(Hold):
+    """A node takes tasks only if it has their handler, is not drained, and reaches a quorum."""
+
+    def __init__(self, node: NodeState) -> None:
+        self._node = node
+
+    def reason(self, queue: QueueId) -> Reason | None:
+        if not self._node.can_run(queue):
+            return NO_HANDLER
+        if self._node.is_drained:
+            return DRAINED
+        return None if self._node.is_connected else NO_QUORUM
+
+
+class InFlight(Hold):
+    """Bounds the number and size of each handler's tasks in flight.
+
+    A task is in flight from its delivery, or the request to borrow it, until it is completed or given back.
+
+    Attributes:
+        tasks: The number of tasks in flight, by handler.
+    """
+
+    def __init__(self, node: NodeState) -> None:
+        self._node = node
+        self.tasks: Counter[str] = Counter()
+        self._bytes_left = 1  # how many more bytes of bodies the current round may deliver
+        self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
+
+    def reason(self, queue: QueueId) -> Reason | None:
+        if self.tasks[queue.handler] >= HANDLER_IN_FLIGHT_MAX:
+            text = f"node {self._node.name} has the maximum of {HANDLER_IN_FLIGHT_MAX:,} of these tasks in flight"
+        elif self.bytes_allowed(queue.handler) <= 0:
+            text = f"the arguments of the tasks in flight on node {self._node.name} fill the memory reserved for them"
+        else:
+            return None
+        return Reason(Cause.BUSY, text)
+
+    def count(self, queue: QueueId, change: int) -> None:
+        """Adjust the number of tasks in flight for the queue's handler."""
+        self.tasks[queue.handler] += change
+        if not self.tasks[queue.handler]:
+            del self.tasks[queue.handler]
+
+    def begin_round(self, bytes_max: int) -> None:
+        self._bytes_left, self._bytes_taken = bytes_max, {}
+
+    def took(self, handler: str, size_bytes: int) -> None:
+        self._bytes_left -= size_bytes
+        self._bytes_taken[handler] = self._bytes_taken.get(handler, 0) + size_bytes
+
+    def bytes_allowed(self, handler: str) -> int:
+        """Return how many more bytes of bodies a handler may take. It must leave as many free as it has in flight."""
+        held_bytes = self._node.held_bytes.get(handler, 0) + self._bytes_taken.get(handler, 0)
+        return (self._bytes_left - held_bytes + 1) // 2

@@ -1,0 +1,122 @@
+"""The reasons for which a due task waits.
+
+Whatever holds a task back records a `Reason`, with the values in force. The nodes exchange these records, and
+`quorate explain`, `quorate queue counts`, `quorate doctor`, the metrics and the web UI all show them.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Sequence
+from typing import Any, NamedTuple
+
+TEXT_CHARACTERS_MAX = 400
+
+
+class Reach(enum.Enum):
+    """Which tasks a reason applies to, and on which nodes."""
+
+    TASK = enum.auto()  # single tasks of a queue
+    TENANT = enum.auto()  # one tenant's tasks, on every node
+    HANDLER = enum.auto()  # the handler's tasks, on every node
+    NODE = enum.auto()  # the handler's tasks, on the reporting node
+    ABSENT = enum.auto()  # like `NODE`, but it matters only if no other node could run the tasks either
+
+
+class Cause(enum.Enum):
+    """The kinds of reason, in the order in which they are reported. Nodes exchange the names.
+
+    Attributes:
+        queue_code: The `reason` of a `QueueView`.
+        task_code: The `code` of a `WhyView`.
+    """
+
+    FAILING_WORKERS = "failing-workers", "failing-workers", Reach.NODE
+    MEMORY = "memory", "memory", Reach.NODE
+    HANDLER_PAUSED = "paused", "handler-paused", Reach.HANDLER
+    LANE_PAUSED = "paused", "lane-paused", Reach.HANDLER
+    TENANT_PAUSED = "paused", "tenant-paused", Reach.TENANT
+    TENANT_LIMIT = "tenant-limit", "tenant-limit", Reach.TENANT
+    TENANT_NAMED_LIMIT = "named-limit", "named-limit", Reach.TENANT
+    NAMED_LIMIT = "named-limit", "named-limit", Reach.NODE
+    UPGRADE = "upgrade", "upgrade", Reach.NODE
+    ORDER = "order-key", "order", Reach.TASK
+    CHECK = "check", "check", Reach.TASK
+    PROBATION = "probation", "probation", Reach.TASK
+    BATCH = "batch", "batch", Reach.HANDLER
+    OUTAGE = "outage", "outage", Reach.NODE
+    CONCURRENCY_LIMIT = "concurrency-limit", "handler-limit", Reach.NODE
+    RATE_LIMIT = "rate-limit", "handler-limit", Reach.NODE
+    BUSY = "busy", "lane-full", Reach.NODE
+    NO_QUORUM = "no-quorum", "no-majority", Reach.ABSENT
+    NO_WORKER = "no-worker", "no-worker", Reach.ABSENT
+    NO_HANDLER = "no-worker", "no-handler", Reach.ABSENT
+
+    def __init__(self, queue_code: str, task_code: str, reach: Reach) -> None:
+        self.queue_code, self.task_code, self.reach = queue_code, task_code, reach
+
+    def __new__(cls, *_: object) -> Cause:
+        member = object.__new__(cls)
+        member._value_ = len(cls.__members__)  # its rank; causes with the same codes must not become aliases
+        return member
+
+
+FAULTS = (Cause.FAILING_WORKERS, Cause.MEMORY)  # the causes that no operator has chosen, and that need one
+
+
+class Reason(NamedTuple):
+    """Why tasks wait.
+
+    Attributes:
+        cause: The kind of reason.
+        text: A clause for people, with the values in force.
+        limit: The subject with which an operator changes the limit, such as "limit:tokens", or "".
+        until_ms: The wall-clock time before which the reason cannot end by itself, or 0 if that is unknown.
+    """
+
+    cause: Cause
+    text: str
+    limit: str = ""
+    until_ms: int = 0
+
+    @property
+    def is_everywhere(self) -> bool:
+        """Whether no other node could start the tasks either."""
+        return self.cause.reach not in (Reach.NODE, Reach.ABSENT)
+
+
+class Waiting(NamedTuple):
+    """A node's record of why tasks of a handler wait.
+
+    `tasks` counts those in its partitions or in flight on it. It is 0 if the reason only keeps this node from starting
+    tasks that another node could start.
+    """
+
+    handler: str
+    reason: Reason
+    tasks: int = 0
+
+
+def deciding(by_node: Iterable[Sequence[Reason]]) -> list[Reason]:
+    """Return why no node starts some tasks, most important first.
+
+    `by_node` has the reasons of each node. Those of a node that could start the tasks are empty.
+    """
+    nodes = list(by_node)
+    present = [reasons for reasons in nodes if all(each.cause.reach is not Reach.ABSENT for each in reasons)]
+    found = {each for reasons in present or nodes for each in reasons if present or each.cause.reach is Reach.ABSENT}
+    found |= {each for reasons in nodes for each in reasons if each.is_everywhere}
+    if any(each.cause is not Cause.NO_HANDLER for each in found if each.cause.reach is Reach.ABSENT):
+        found = {each for each in found if each.cause is not Cause.NO_HANDLER}
+    return sorted(found, key=lambda each: (each.cause.value, each.text))
+
+
+def reason_to_row(reason: Reason) -> list[Any]:
+    return [reason.cause.name, reason.text[:TEXT_CHARACTERS_MAX], reason.limit, reason.until_ms]
+
+
+def reason_from_row(row: Sequence[Any]) -> Reason | None:
+    """Return None for a cause that a later version has added. Raises `ValueError` or `TypeError` if it is damaged."""
+    name, text, limit, until_ms, *_ = row
+    cause = Cause.__members__.get(name)
+    return None if cause is None else Reason(cause, str(text), str(limit), int(until_ms))
