@@ -19,11 +19,14 @@ RESTART_S = (0.2, 1.0, 3.0)
 NOTICE_S = 1.0
 DRAIN_S = 1.5
 ELECTION_S, BROKER_DOWN_S = (0.3, 3.0), (1.0, 8.0)  # ranges
+DAY_MS = 86_400_000
+CLOCK_STEPS_MS = (700, 70_000, 400 * DAY_MS)
 
 
 class Changes:
     def __init__(self, world: World) -> None:
         self._world = world
+        self.boot_clock_error_ms = 0
 
     def start(self, name: str, *, is_voter: bool = True, is_special: bool = False) -> None:
         self._world.nodes[name] = Node(self._world, name, is_voter=is_voter, is_special=is_special)
@@ -44,6 +47,18 @@ class Changes:
         """Make every call of PLAIN fail for a while."""
         self._world.down.add(PLAIN)
         self._world.after(OUTAGE_S, self._world.down.clear)
+
+    def step_clock(self, node: Node) -> None:
+        """Set the wall clock of a node's flow thread back or forward, and perhaps correct it later."""
+        world, chance = self._world, self._world.chance
+        node.clock_error_ms += chance.choice((-1, 1)) * chance.choice(CLOCK_STEPS_MS)
+        world.invariants.checks["clock stepped"] += 1
+        if chance.random() < 0.7:
+            world.after(world.jitter(3.0), partial(setattr, node, "clock_error_ms", 0))
+
+    def reset_clocks(self, _: Node) -> None:
+        """Make the nodes that start from now on believe that it is yesterday."""
+        self.boot_clock_error_ms = -DAY_MS
 
     def join(self, _: Node) -> None:
         self.start(f"n{len(self._world.nodes)}")

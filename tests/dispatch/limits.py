@@ -82,7 +82,7 @@ def sharing(seed: int) -> Scenario:
         )
         for _ in range(40)
     ]
-    actions = ["drain", "raise_limit", "pause_tenant", "purge_tenant"]
+    actions = ["drain", "raise_limit", "pause_tenant", "purge_tenant", "step_clock"]
     actions += chance.choices((*FAULTS, "restart", "crash_all", "crash_leader"), k=3 * (seed % 2))
     return Scenario(
         seed=seed,

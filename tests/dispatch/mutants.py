@@ -23,6 +23,7 @@ from quorate.executor import Batch
 from quorate.executor.capacity.outages import Outages
 from quorate.executor.scheduling import backlog
 from tests.dispatch import scenario
+from tests.dispatch.clock_steps import CLOCK_MUTANTS
 from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS
 from tests.dispatch.kafka import Scanner
 from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
@@ -176,4 +177,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         (TaskQueues, "_bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
 }
-MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS
+MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS

@@ -58,6 +58,7 @@ class Node:
         self.is_alive, self.paused_until_s = True, 0.0
         self.is_cut = self.has_noticed_cut = self.is_drained = self.is_stopping = False
         self._turn_s, self._spins = float("inf"), 0
+        self.clock_error_ms = world.changes.boot_clock_error_ms
         self._proposal: Future[Any] | None = None
         self.keys, self.holdings = Replica(world, self), NodeGrants()
         self.inbox = Inbox(partial(self._turn_in, TURN_S))
@@ -154,7 +155,7 @@ class Node:
         self._turn_s = float("inf")
         if self._world.is_traced and (news := [item for item in items if item is not Signal.WAKE]):
             self._world.trace(f"{self.name} receives {news!r:.600}")
-        flow._turn(items, now, self._world.wall_ms)
+        flow._turn(items, now, self._world.wall_ms + self.clock_error_ms)
         try:
             self.life.check_invariants()
         except AssertionError as error:

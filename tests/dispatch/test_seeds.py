@@ -11,7 +11,7 @@ import pytest
 from quorate.cluster.values.task import TASK_OPTIONS
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Handler
-from tests.dispatch import debouncing_scenarios, limits, options, scenario
+from tests.dispatch import clock_steps, debouncing_scenarios, limits, options, scenario
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
@@ -22,7 +22,7 @@ CASES = (
     *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
     *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
-    *("limit reached", "tenant purged"),
+    *("limit reached", "tenant purged", "clock stepped"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )
@@ -86,6 +86,13 @@ def test_a_run_with_the_latest_arguments_follows_every_debounced_submit() -> Non
     "draw", [limits.saturated, limits.expensive_among_cheap, limits.two_scarce_limits, limits.waiting_for_another]
 )
 def test_a_limit_is_used_fully_and_starves_no_task(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
+    result = play(draw(seed))
+    assert result.clean, result.why
+
+
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("draw", [clock_steps.stepping, clock_steps.restarted_behind])
+def test_a_wrong_clock_neither_refills_nor_blocks_a_rate(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
     result = play(draw(seed))
     assert result.clean, result.why
 

@@ -207,6 +207,7 @@ class FlowThread:
         """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""
         tasks, queues = self._tasks, self._queues
         self._is_connected = not self._connection.is_cut_off
+        self._permits.account.tick(now, wall_ms)
         tasks.apply_cancellations(now)
         for item in items:
             self._handle_item(item, now, wall_ms)

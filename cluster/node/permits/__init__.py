@@ -6,6 +6,7 @@ that does not fit stays in its queue, and a *waiter* keeps a *place* for it in t
 
     needs.py          the subjects that a queue's tasks need
     permits_table.py  the replicated table, with one `usage.py` for each subject
+    rate_clock.py     the clock that measures rates
     account.py        a node's side of the table: what it holds, and the commands that it sends
     task_permits.py   the permit of each task in flight
     waiters.py        a node's places in the lines

@@ -2,6 +2,8 @@
 
 One command is in flight at a time, and all changes that occur meanwhile go into the next. `free` predicts the ledger's
 answer from the local replica, so a node sends a take only when it is likely to be granted.
+
+The methods take the node's wall clock as `wall_ms`, and convert it to the rate clock (`rate_clock.py`).
 """
 
 from __future__ import annotations
@@ -57,7 +59,7 @@ class Account:
     """
 
     def __init__(self, table: PermitsTable) -> None:
-        self.table, self.session = table, 0
+        self.table, self.clock, self.session = table, table.clock, 0
         self.changed: set[str] = set()
         self.waiters: set[int] = set()
         self._numbers = count(1)
@@ -82,23 +84,39 @@ class Account:
         abandoned, self.session, self._sent = list(self.takes()), session, None
         for part in (self._held, self._unconfirmed, self._updates, self._takes):
             part.clear()
+        self._needs_upkeep = not self.table.is_unused  # the other nodes answer if this one's clock is behind
         return abandoned
 
-    def next_position(self, now_ms: int) -> int:
+    def tick(self, now: float, wall_ms: int) -> None:
+        """Advance the rate clock. Call this before any other method is given this `wall_ms`."""
+        if self.clock.tick(now, wall_ms, self.table.newest_ms):
+            self.request_upkeep()
+
+    def next_position(self, wall_ms: int) -> int:
         """Return a number for a new waiter or take, which puts it behind all earlier ones in every line."""
-        self._last_position = max(self._last_position + 1, 1000 * now_ms)
+        self._last_position = max(self._last_position + 1, 1000 * self.clock.at(wall_ms))
         return self._last_position
 
-    def free(self, need: Need, now_ms: int, waiter: int = 0) -> int:
+    def free(self, need: Need, wall_ms: int, waiter: int = 0) -> int:
         """Return the units that a waiter, or a newcomer, could take. The result may be negative."""
         subject, own = need.subject, self.session
         if not self.table.has_room_for(subject):
             return 0
         usage = self.table.usage(subject)
-        used = usage.used(now_ms) - usage.held.get(own, 0) + self._held[subject] + self._unconfirmed[subject]
+        used = (
+            usage.used(self.clock.at(wall_ms))
+            - usage.held.get(own, 0)
+            + self._held[subject]
+            + self._unconfirmed[subject]
+        )
         ahead = usage.ahead_of((waiter, own) if waiter else None)
         reserved = sum(units for (number, session), units in ahead if session != own or number in self.waiters)
         return need.size - used - reserved
+
+    def free_at_ms(self, need: Need, missing: int, wall_ms: int) -> int | None:
+        """Return the wall-clock time at which `free` has grown by `missing`, or None if time alone is not enough."""
+        expiry_ms = self.table.usage(need.subject).expiry_ms(missing, self.clock.at(wall_ms))
+        return None if expiry_ms is None else self.clock.to_wall_ms(expiry_ms)
 
     def request(self, take: Take) -> None:
         self._takes.append(take)
@@ -108,7 +126,7 @@ class Account:
                 self._updates[need.subject].places.pop(take.waiter, None)
 
     def release(self, subject: str, units: int, expiry_ms: int = 0) -> None:
-        """Stop holding units. With `expiry_ms` they are spent, and otherwise free."""
+        """Stop holding units. With `expiry_ms`, a time of the rate clock, they are spent, and otherwise free."""
         _subtract(self._held, subject, units)
         update = self._update(subject)
         if expiry_ms:
@@ -126,10 +144,10 @@ class Account:
         """Send a command even if it is empty, so that the table removes closed sessions and idle subjects."""
         self._needs_upkeep = True
 
-    def next_command(self, now: float, now_ms: int) -> tuple[int, list[Any]] | None:
+    def next_command(self, now: float, wall_ms: int) -> tuple[int, list[Any]] | None:
         """Return the number of the command to send now and the command, if there is one."""
         if self._sent is None and self and self.session:
-            self._sent = self._build(now_ms)
+            self._sent = self._build(self.clock.at(wall_ms))
         elif self._sent is None or self._sent.repeat_s is None or now < self._sent.repeat_s:
             return None
         self._sent.repeat_s = None

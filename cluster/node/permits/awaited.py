@@ -20,10 +20,11 @@ class Awaited(NamedTuple):
 
 def awaited_limit(table: PermitsTable, needs: Iterable[Need], cost: int, now_ms: int) -> Awaited | None:
     """Return the first of `needs` that has no room for a task with this cost, after those that already wait for it."""
+    now_ms = table.clock.at(now_ms)
     for need in needs:
         usage, units = table.usage(need.subject), need.units(cost)
         if usage.free(need.size, now_ms) < units:
             used = usage.used(now_ms)
             free_ms = usage.expiry_ms(used + units - need.size, now_ms) if used + units > need.size else None
-            return Awaited(need, units, used, free_ms or 0)
+            return Awaited(need, units, used, table.clock.to_wall_ms(free_ms) if free_ms else 0)
     return None

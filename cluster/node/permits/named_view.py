@@ -34,5 +34,5 @@ def _view(limit: Limit, users: Iterable[str], rules: OperatorRules, table: Permi
         description=limit.describe(need.size),
         scope=limit.scope,
         handlers=tuple(sorted(users)),
-        used=table.usage(need.subject).used(now_ms) if limit.scope == CLUSTER else None,
+        used=table.usage(need.subject).used(table.clock.at(now_ms)) if limit.scope == CLUSTER else None,
     )

@@ -25,6 +25,7 @@ import msgpack
 
 from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
 from quorate.cluster.node.permits.needs import period_ms_of, units_of
+from quorate.cluster.node.permits.rate_clock import RateClock
 from quorate.cluster.node.permits.usage import NUMBER_MAX, UNUSED, Usage, from_row, to_row
 from quorate.consensus import CommandRefused, Context
 
@@ -39,11 +40,15 @@ _SUBJECT = re.compile(r"(0|[1-9][0-9]{0,5}):.{1,600}", re.DOTALL)
 
 @dataclass(slots=True)
 class _Session:
-    """The number and answer of a session's last command, and the subjects in which it holds units or has a place."""
+    """The number and answer of a session's last command, and the subjects in which it holds units or has a place.
+
+    `sent_ms` is the time in that command. Snapshots do not have it, so no answer may depend on it.
+    """
 
     number: int = 0
     answer: list[int] = field(default_factory=list)
     subjects: set[str] = field(default_factory=set)
+    sent_ms: int = 0
 
 
 class PermitsTable:
@@ -52,6 +57,8 @@ class PermitsTable:
     Attributes:
         changes: The subjects that have changed. One other thread may remove them from the left.
         on_change: Called on the ledger's thread after each command. It must not block.
+        newest_ms: The latest time that an open session has sent. Not replicated.
+        clock: This node's clock for reading the table. The table itself never uses it.
     """
 
     name = "permits"
@@ -60,6 +67,7 @@ class PermitsTable:
 
     def __init__(self) -> None:
         self.is_unused = True
+        self.newest_ms, self.clock = 0, RateClock()
         self.changes: deque[str] = deque()
         self.on_change: Callable[[], None] = lambda: None
         self._usages: OrderedDict[str, Usage] = OrderedDict()  # in the order in which they are swept
@@ -91,6 +99,8 @@ class PermitsTable:
         if context.sessions.open(session):
             known = self._sessions.setdefault(session, _Session())
             if number > known.number:
+                known.sent_ms = now_ms
+                self.newest_ms = max(each.sent_ms for each in self._sessions.values())
                 for update in updates:
                     self._update(session, now_ms, *update)
                 known.number, known.answer = number, [self._take(session, now_ms, *take) for take in takes]
@@ -116,6 +126,7 @@ class PermitsTable:
             for session in (*usage.held, *(session for _, session in usage.line)):
                 sessions[session].subjects.add(subject)
         self._usages, self._sessions, self.is_unused = usages, sessions, not pieces
+        self.newest_ms = max((usage.spent_ms for usage in usages.values()), default=0)
         self.changes.append(EVERYTHING)
         self.on_change()
 

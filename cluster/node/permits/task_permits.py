@@ -96,7 +96,7 @@ class TaskPermits:
 
     def _spend(self, permit: _Permit, needs: Sequence[Need], run_ms: int, now_ms: int) -> None:
         for need in needs if permit.session == self.account.session else ():
-            spent_ms = now_ms - max(0, run_ms - _margin_ms(need))
+            spent_ms = self.account.clock.at(now_ms) - max(0, run_ms - _margin_ms(need))
             expiry_ms = expiry_of(spent_ms, 1000 * need.limit.period_s) if need.limit.per else 0
             self.account.release(need.subject, need.units(permit.cost), expiry_ms)
         permit.needs = [need for need in permit.needs if need not in needs]

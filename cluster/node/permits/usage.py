@@ -3,6 +3,8 @@
 A session *holds* the units of each task that it was granted. It holds those of a concurrency limit until the run has
 ended. It holds those of a rate until it knows when the run started, and then *spends* them: they enter a sliding window
 and stay there for one period. Units therefore never expire before their task has started, however late that is.
+
+All times are those of the rate clock (`rate_clock.py`).
 """
 
 from __future__ import annotations
@@ -16,7 +18,9 @@ from typing import Any, NamedTuple
 
 WINDOW_SLOTS = 64  # expiry times are rounded up to this fraction of the period, which bounds the size of a window
 NUMBER_MAX = 2**53
-CLOCK_ERROR_MS = 60_000  # units that a clock further ahead has spent are ignored, or they could block a limit for years
+# Units that a clock further ahead has spent are ignored. Only version 0.4, which has no rate clock, can be that far
+# behind, but all replicas must apply its commands alike.
+CLOCK_ERROR_MS = 60_000
 
 Place = tuple[int, int]  # a waiter's number and session; the lowest is first in every line
 _EMPTY: Mapping[Any, int] = MappingProxyType({})
@@ -56,6 +60,11 @@ class Usage(NamedTuple):
             if (units := units - spent) <= 0:
                 return expiry_ms
         return None
+
+    @property
+    def spent_ms(self) -> int:
+        """The earliest time at which the newest units can have been spent, or 0 if there are none."""
+        return self.window[-2] - self.period_ms - self.period_ms // WINDOW_SLOTS if self.window else 0
 
     def is_idle(self, now_ms: int) -> bool:
         return not (self.held or self.line or self._unexpired(now_ms))

@@ -175,7 +175,7 @@ class Waiters:
         if not account.table.has_room_for(subject):
             account.request_upkeep()
             return now + FULL_TABLE_POLL_S
-        expiry_ms = account.table.usage(subject).expiry_ms(missing, now_ms)
+        expiry_ms = account.free_at_ms(waiter.need, missing, now_ms)
         return math.inf if expiry_ms is None else now + (expiry_ms - now_ms) / 1000
 
     def _leave(self, waiter: Waiter, subjects: set[str]) -> None:
