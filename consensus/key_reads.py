@@ -215,7 +215,7 @@ class KeyReads:
         return self._started().replica.raft.library.connected()
 
     def peer_protocols(self) -> dict[str, int]:
-        """Return the link protocol of each connected node: 1 for Quorate 0.1 and 0.2, 2 for 0.3, and 3 for 0.4."""
+        """Return each connected node's link protocol: 1 for Quorate 0.1 and 0.2, 2 for 0.3, 3 for 0.4, 4 for 0.5."""
         return self._started().peer_protocols()
 
     def away(self) -> list[str]:

@@ -311,12 +311,12 @@ class AsyncClient:
         """Remove a limit. See `Client.clear_limit`."""
         return await self._change_limit("clear", subject, None, who)
 
-    async def pause(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Stop starting the tasks of a handler or lane. See `Client.pause`."""
-        return await self._change_limit("pause", subject, None, who)
+    async def pause(self, subject: str, *, for_s: float | None = None, who: str | None = None) -> LimitsView:
+        """Stop starting the tasks of a handler, lane, tenant or named limit. See `Client.pause`."""
+        return await self._run(self._conversation.pause(subject, for_s, who or caller(), self._timeout_s))
 
     async def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Resume a paused handler or lane. See `Client.resume`."""
+        """Resume a paused handler, lane, tenant or named limit. See `Client.resume`."""
         return await self._change_limit("resume", subject, None, who)
 
     async def purge(self, subject: str, *, who: str | None = None) -> LimitsView:

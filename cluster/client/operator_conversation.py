@@ -90,6 +90,12 @@ class OperatorConversation(Conversation):
         """Apply a change and return the limits that are then in effect."""
         return self.ask("ChangeLimit", timeout_s, verb=verb, subject=subject, value=value, who=who)
 
+    def pause(self, subject: str, for_s: float | None, who: str, timeout_s: float) -> Steps[LimitsView]:
+        """Pause a subject, and return the limits that are then in effect."""
+        if for_s is None:
+            return self.change_limit("pause", subject, None, who, timeout_s)
+        return self.ask("PauseLimit", timeout_s, subject=subject, for_s=for_s, who=who)
+
     def rename_handler(self, old: str, new: str, who: str, timeout_s: float) -> Steps[HandlersView]:
         """Rename a handler, or remove the rename if `new` is empty."""
         return self.ask("RenameHandler", timeout_s, old=old, new=new, who=who)

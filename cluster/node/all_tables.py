@@ -18,7 +18,7 @@ from quorate.consensus import Table
 
 def new_tables() -> list[Table]:
     """Return an empty instance of each table."""
-    orders = OrderTable()
+    orders, permits = OrderTable(), PermitsTable()
     return [
         LimitsTable(),
         LabelsTable(),
@@ -28,5 +28,6 @@ def new_tables() -> list[Table]:
         PartitionsTable(),
         orders,
         orders.bursts,
-        PermitsTable(),
+        permits,
+        permits.pauses,
     ]

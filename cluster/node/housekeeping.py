@@ -113,6 +113,7 @@ class Housekeeping:
             dead=self._dead.unsettled_count() or 0,
             has_waiters=self._flow.has_waiters,
             not_upgraded=self._others.not_upgraded(),
+            before_0_5=self._others.before_0_5(),
             progress={
                 one.key: ProgressView(done=one.done, total=one.total, note=one.note)
                 for one in self._reports.newest(PROGRESS_MAX)

@@ -120,6 +120,7 @@ class Node(NodeApi):
                 orders,
                 orders.bursts,
                 permits,
+                permits.pauses,
             ],
             on_failure=self.fail,
             bind=settings.bound(settings.listen),

@@ -259,7 +259,14 @@ class Parts:
         dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable, other_nodes)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
         doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision
-        changes = OperatorChanges(ledger, limits, core.version, other_nodes)
+        changes = OperatorChanges(
+            ledger,
+            limits,
+            core.version,
+            other_nodes,
+            core.permits.pauses,
+            lambda: core.permits.clock.read(time.monotonic(), time.time_ns() // 1_000_000),
+        )
         missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
             other_nodes, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )

@@ -97,6 +97,7 @@ _TABLE = (
     OperatorCall("ReloadHandlers", "reload_handlers", HandlersView),
     OperatorCall("Limits", "limits", LimitsView),
     OperatorCall("ChangeLimit", "change_limit", LimitsView, is_change=True),
+    OperatorCall("PauseLimit", "pause_limit", LimitsView, is_change=True),
     OperatorCall("RenameHandler", "rename_handler", HandlersView, is_change=True),
     OperatorCall("FreeUnique", "free_unique", None, "key", is_change=True),
     OperatorCall("Output", "output", OutputView, "output"),

@@ -745,20 +745,22 @@ class LimitsRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class ChangeView(_message.Message):
-    __slots__ = ("number", "at_ms", "who", "verb", "subject", "value")
+    __slots__ = ("number", "at_ms", "who", "verb", "subject", "value", "until_ms")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     AT_MS_FIELD_NUMBER: _ClassVar[int]
     WHO_FIELD_NUMBER: _ClassVar[int]
     VERB_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
     number: int
     at_ms: int
     who: str
     verb: str
     subject: str
     value: int
-    def __init__(self, number: _Optional[int] = ..., at_ms: _Optional[int] = ..., who: _Optional[str] = ..., verb: _Optional[str] = ..., subject: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    until_ms: int
+    def __init__(self, number: _Optional[int] = ..., at_ms: _Optional[int] = ..., who: _Optional[str] = ..., verb: _Optional[str] = ..., subject: _Optional[str] = ..., value: _Optional[int] = ..., until_ms: _Optional[int] = ...) -> None: ...
 
 class LimitsResponse(_message.Message):
     __slots__ = ("numbers", "paused", "purged", "history", "named")
@@ -801,6 +803,16 @@ class ChangeLimitRequest(_message.Message):
     value: int
     who: str
     def __init__(self, verb: _Optional[str] = ..., subject: _Optional[str] = ..., value: _Optional[int] = ..., who: _Optional[str] = ...) -> None: ...
+
+class PauseLimitRequest(_message.Message):
+    __slots__ = ("subject", "for_s", "who")
+    SUBJECT_FIELD_NUMBER: _ClassVar[int]
+    FOR_S_FIELD_NUMBER: _ClassVar[int]
+    WHO_FIELD_NUMBER: _ClassVar[int]
+    subject: str
+    for_s: float
+    who: str
+    def __init__(self, subject: _Optional[str] = ..., for_s: _Optional[float] = ..., who: _Optional[str] = ...) -> None: ...
 
 class OutputRequest(_message.Message):
     __slots__ = ("key",)

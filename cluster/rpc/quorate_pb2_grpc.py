@@ -105,6 +105,11 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.ChangeLimitRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.FromString,
                 _registered_method=True)
+        self.PauseLimit = channel.unary_unary(
+                '/quorate.v1.Quorate/PauseLimit',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.PauseLimitRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.FromString,
+                _registered_method=True)
         self.Handlers = channel.unary_unary(
                 '/quorate.v1.Quorate/Handlers',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.HandlersRequest.SerializeToString,
@@ -308,6 +313,12 @@ class QuorateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ChangeLimit(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PauseLimit(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -518,6 +529,11 @@ def add_QuorateServicer_to_server(servicer, server):
             'ChangeLimit': grpc.unary_unary_rpc_method_handler(
                     servicer.ChangeLimit,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.ChangeLimitRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.SerializeToString,
+            ),
+            'PauseLimit': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseLimit,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.PauseLimitRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.SerializeToString,
             ),
             'Handlers': grpc.unary_unary_rpc_method_handler(
@@ -1101,6 +1117,33 @@ class Quorate:
             target,
             '/quorate.v1.Quorate/ChangeLimit',
             cluster_dot_rpc_dot_quorate__pb2.ChangeLimitRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseLimit(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/PauseLimit',
+            cluster_dot_rpc_dot_quorate__pb2.PauseLimitRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.FromString,
             options,
             channel_credentials,

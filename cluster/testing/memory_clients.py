@@ -64,7 +64,8 @@ class MemoryClient(_InMemory, Client):
 
     The cluster runs the handlers that are declared in this process, so import their modules first. Waiting moves the
     cluster's clock instead of sleeping, and retries have no backoff. Calls that concern lanes, limits, pauses or
-    members raise `Refused`. Other clients are not affected; use `in_memory` to redirect them too.
+    members raise `Refused`, except for pausing and resuming a named limit. Other clients are not affected; use
+    `in_memory` to redirect them too.
 
     Args:
         at_once: Eager mode: run each task before its submit returns. By default, tasks are only recorded until you call

@@ -1,7 +1,7 @@
 """Implements the task and schedule functions of `node/api/` for an in-memory cluster.
 
 The real server code calls them, so clients behave as with a real cluster. Calls that manage nodes, lanes and limits
-have no meaning in one process and are refused.
+have no meaning in one process and are refused, except for pausing a named limit.
 
 The ledger is not replicated. Parameters that only a real node needs, such as `timeout_s`, are ignored.
 """
@@ -13,6 +13,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
+from quorate.cluster.node.limits import limit_pauses
+from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.task_status.explanation import TaskFacts, explain
@@ -21,6 +23,7 @@ from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules
 from quorate.cluster.testing.memory_tasks import NODE, MemoryTasks
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.formats.history_block import encode_block
 from quorate.cluster.values.log.records import StoredRecord
@@ -40,13 +43,14 @@ from quorate.cluster.values.views import (
     DeadPage,
     ExplainView,
     HistoryPage,
+    LimitsView,
     NodeView,
     SchedulesPage,
     SettledPage,
     TaskFilter,
     WhyView,
 )
-from quorate.consensus import SingleLedger
+from quorate.consensus import CommandRefused, SingleLedger
 from quorate.executor import Handler, decode_arguments
 
 
@@ -90,11 +94,13 @@ class MemoryCluster(MemoryQueues):
         ),
         first_key: int = 1,
     ) -> None:
-        table, orders = SchedulesTable(), OrderTable()
+        table, orders, self._pauses = SchedulesTable(), OrderTable(), LimitPauses()
         self._handlers, self._now_ms, self._arguments_of = handlers, now_ms, arguments_of
-        self._ledger = SingleLedger([table, orders, orders.bursts], first_key=first_key)
+        self._ledger = SingleLedger([table, orders, orders.bursts, self._pauses], first_key=first_key)
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)
-        self.tasks = MemoryTasks(self._ledger, orders.bursts, handlers, now_ms=now_ms, on_dead=self._dead.append)
+        self.tasks = MemoryTasks(
+            self._ledger, orders.bursts, self._pauses, handlers, now_ms=now_ms, on_dead=self._dead.append
+        )
         self.recurring = MemorySchedules(
             self._ledger, table, now_ms=now_ms, validate=self.tasks.validate, submit=self._submit
         )
@@ -138,6 +144,29 @@ class MemoryCluster(MemoryQueues):
         """Free an idempotency key for reuse, and return the key of the task that had it."""
         return self.tasks.free_unique(value)
 
+    def change_limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> LimitsView:
+        """Pause or resume a named limit."""
+        if not is_limit_pause(verb, subject):
+            raise Refused(
+                f"`{verb} {subject[:50]}` is not supported by the in-memory cluster, which can only pause and resume "
+                "named limits; start a real cluster with `quorate up`"
+            )
+        if verb == "pause":
+            return self.pause_limit(subject, None, who=who, timeout_s=timeout_s)
+        return self._change_pauses(lambda now_ms: limit_pauses.resume(subject, now_ms))
+
+    def pause_limit(self, subject: str, for_s: float | None, *, who: str, timeout_s: float) -> LimitsView:
+        return self._change_pauses(lambda now_ms: limit_pauses.pause(subject, for_s, who, now_ms))
+
+    def _change_pauses(self, command_at: Callable[[int], list[Any]]) -> LimitsView:
+        now_ms = self._now_ms()
+        try:
+            self._ledger.command(command_at(now_ms), now_ms=now_ms)
+        except CommandRefused as error:
+            raise Refused(str(error)) from error
+        self.tasks.reschedule()
+        return LimitsView(paused=self._pauses.views(now_ms, now_ms))
+
     def dead(
         self, chosen: DeadFilter, *, cursor: str, limit: int, with_arguments: bool, timeout_s: float, newest: int = 0
     ) -> DeadPage:
@@ -171,7 +200,9 @@ class MemoryCluster(MemoryQueues):
         ).runs
         facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs)
         whys = explain(facts, utc_offset_s)
-        if status.state is TaskState.WAITING:
+        if status.state is TaskState.WAITING and self.tasks.paused_until_ms(key):
+            whys = (WhyView(code="named-limit", sentence="the task is waiting for a named limit that is paused"),)
+        elif status.state is TaskState.WAITING:
             whys = (
                 WhyView(
                     code="recorded",

@@ -1,7 +1,7 @@
 """The tasks of an in-memory test cluster: a queue in place of Kafka, and the node's own logic for every decision.
 
-Submits are validated and encoded by the functions that a real node uses. There are no limits or node failures. Each
-task is stored as the Kafka record that a node would write.
+Submits are validated and encoded by the functions that a real node uses. There are no node failures, and a limit
+holds tasks back only while it is paused. Each task is stored as the Kafka record that a node would write.
 
 This module calls no handlers. `TaskRuns` (`task_runs.py`) does, in this loop:
 
@@ -32,9 +32,10 @@ from quorate.cluster.node.lifecycle.instructions import Doubt, StoreDead, StoreR
 from quorate.cluster.node.lifecycle.live_task import Ending, Record
 from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
+from quorate.cluster.node.limits.limit_pauses import FOREVER_MS, LimitPauses
 from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.node.ordering.bursts import BurstTable
-from quorate.cluster.node.permits.needs import refuse_cost
+from quorate.cluster.node.permits.needs import needs_of, refuse_cost
 from quorate.cluster.node.retries.retry_record import RetryPlanner, last_error, last_traceback, setbacks_of
 from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
 from quorate.cluster.node.task_status.claim_status import claimed_status
@@ -43,7 +44,7 @@ from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, tenant_of
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.queues import QueueId
@@ -111,13 +112,14 @@ class MemoryTasks:
         self,
         ledger: SingleLedger,
         bursts: BurstTable,
+        pauses: LimitPauses,
         handlers: Mapping[str, Handler],
         *,
         now_ms: Callable[[], int],
         on_dead: Callable[[int, bytes], None],
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
-        self._bursts = MemoryBursts(ledger, bursts, now_ms)
+        self._bursts, self._pauses = MemoryBursts(ledger, bursts, now_ms), pauses
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._classifier = RecordClassifier(HandlerTerms(handlers), _NoDeaths(), OperatorRules)
         self.unfinished: dict[int, StoredTask] = {}
@@ -232,8 +234,25 @@ class MemoryTasks:
         """Return the keys that have become due since the last call, earliest first."""
         now_ms, found = self._now_ms(), list[int]()
         while self._due and self._due[0][0] <= now_ms:
-            found.append(heapq.heappop(self._due)[1])
+            _, key = heapq.heappop(self._due)
+            if not (until_ms := self.paused_until_ms(key)):
+                found.append(key)
+            elif until_ms != FOREVER_MS:
+                heapq.heappush(self._due, (until_ms, key))
         return found
+
+    def reschedule(self) -> None:
+        """Make `take_due` examine every task again, because a limit was paused or resumed."""
+        self._due = sorted((task.due_ms, key) for key, task in self.unfinished.items())
+
+    def paused_until_ms(self, key: int) -> int:
+        """Return when the pauses of a task's named limits end, or 0 if there are none."""
+        if not self._pauses or key not in self.unfinished:
+            return 0
+        envelope, now_ms = decode_envelope(self.unfinished[key].value), self._now_ms()
+        declared = self._handlers[envelope.handler].limits if envelope.handler in self._handlers else ()
+        needs = needs_of(envelope.handler, tenant_of(envelope.options), declared, NO_RULES, NODE)
+        return max((self._pauses.until_ms(need.name, need.tenant, now_ms) for need in needs), default=0)
 
     def next_ms(self) -> int | None:
         """Return the earliest due time in the queue, in milliseconds, or None if the queue is empty."""
@@ -252,13 +271,13 @@ class MemoryTasks:
         return set(self._deliveries)
 
     def is_runnable(self, key: int, *, early: bool) -> bool:
-        """Return whether the task's next attempt can start now. With `early`, it need not be due."""
+        """Return whether the task's next attempt can start now. `early` ignores its due time and paused limits."""
         task = self.unfinished.get(key)
         if task is None:
             return False
         if task.order_digest and key != next(iter(self._keys_by_order[task.order_digest])):
             return False  # an older task with the same order key is unfinished
-        return not self._is_taken(key) and (early or task.due_ms <= self._now_ms())
+        return not self._is_taken(key) and (early or (task.due_ms <= self._now_ms() and not self.paused_until_ms(key)))
 
     def handler_of(self, key: int) -> str:
         return decode_envelope(self.unfinished[key].value).handler

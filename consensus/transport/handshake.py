@@ -21,7 +21,7 @@ from typing import Any
 from quorate.consensus.transport.frames import FrameError
 
 PROTOCOL_MIN = 1
-PROTOCOL_MAX = 3  # Quorate 0.1 and 0.2 speak protocol 1, and 0.3 speaks protocol 2
+PROTOCOL_MAX = 4  # Quorate 0.1 and 0.2 speak protocol 1, 0.3 speaks protocol 2, and 0.4 speaks protocol 3
 MESSAGES_PROTOCOL = 2  # from this protocol on, nodes accept application messages and know all built-in commands
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255

@@ -91,6 +91,7 @@ class Invariants:
             case RecordsArrived() if self._world.scenario.is_connected:  # a suspended node may act on older rules
                 for record in event.records:
                     self._check_tenant(record)
+                    self._world.operator.pausing.dispatched(node, record.task.key)
             case ClaimAnswered():
                 self.checks.update(f"claim {answer.kind.name}" for answer in event.answers)
             case FailAnswered() | ReleaseAnswered():

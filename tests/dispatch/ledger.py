@@ -32,7 +32,7 @@ AGAIN_S = 0.1
 
 
 def _machine(table: PartitionsTable, orders: OrderTable, cancels: CancelsTable, permits: PermitsTable) -> LedgerMachine:
-    machine = LedgerMachine([table, orders, orders.bursts, cancels, permits])
+    machine = LedgerMachine([table, orders, orders.bursts, cancels, permits, permits.pauses])
     machine.blocks.next_key = KEYS_MAX
     return machine
 

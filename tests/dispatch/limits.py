@@ -6,6 +6,7 @@ import random
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.executor import Lane, Limit
+from tests.dispatch.limit_pausing import ACME
 from tests.dispatch.scenario import FAULTS, LIMITED, ONCE, PLAIN, RENAMED, SPECIAL, Change, Scenario, Submit
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ class LimitChecker:
         self._latest: dict[tuple[int, Node], Start] = {}
 
     def violation(self, node: Node, key: int) -> str:
-        """Record a start, and return the limit that it exceeds, or ""."""
+        """Record a start, and return the limit that it exceeds or that is paused, or ""."""
         world = self._world
         task = world.submits[key]
         if key > len(world.submits):  # a debounced task has the tenant of its last submit
@@ -55,7 +56,7 @@ class LimitChecker:
             world.invariants.checks["limit reached"] += used == size
             if used > size:
                 return f"limit exceeded: key {key} makes it {used} of {limit.describe(size)}"
-        return ""
+        return world.operator.pausing.violation(node, key, task.tenant, self._limits(task))
 
     def _limits(self, task: Submit) -> list[Limit]:
         declared = self._world.handlers[PLAIN if task.handler == RENAMED else task.handler].limits
@@ -77,12 +78,12 @@ def sharing(seed: int) -> Scenario:
             run_s=chance.choice((0.001, 0.05, 0.3, 1.5)) * chance.random(),
             failures=chance.choice((0, 0, 0, 1)),
             records=chance.choice((1, 1, 1, 2)),
-            tenant=chance.choice(("", "a", "a", "b", HELD_TENANT, PURGED_TENANT)),
+            tenant=chance.choice(("", "a", "a", ACME, HELD_TENANT, PURGED_TENANT)),
             cost=chance.choice((1, 1, 3, 9, 100)),
         )
         for _ in range(40)
     ]
-    actions = ["drain", "raise_limit", "pause_tenant", "purge_tenant", "step_clock"]
+    actions = ["drain", "raise_limit", "pause_tenant", "purge_tenant", "step_clock", "pause_limit"]
     actions += chance.choices((*FAULTS, "restart", "crash_all", "crash_leader"), k=3 * (seed % 2))
     return Scenario(
         seed=seed,

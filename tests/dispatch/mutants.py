@@ -28,6 +28,7 @@ from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS
 from tests.dispatch.kafka import Scanner
 from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
 from tests.dispatch.limit_mutants import LIMIT_MUTANTS
+from tests.dispatch.limit_pausing import PAUSING_MUTANTS
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.scenario import Scenario
 
@@ -177,4 +178,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         (TaskQueues, "_bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
 }
-MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS
+MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS

@@ -22,6 +22,7 @@ from quorate.cluster.values.formats.log_record import header_of, queue_of
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.consensus import Decision, Outcome, operations
 from tests.dispatch.kafka import TOPIC
+from tests.dispatch.limit_pausing import LimitPausing
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT
 from tests.dispatch.scenario import GARBAGE, PLAIN, POISON, PURGED, RENAMED
 
@@ -39,6 +40,7 @@ class Operator:
         self._world = world
         self.resolved: set[int] = set()
         self._retried: set[int] = set()
+        self.pausing = LimitPausing(world)
 
     def resume(self, _: Node) -> None:
         self._world.rules = replace(self._world.rules, paused={PURGED})
@@ -54,6 +56,9 @@ class Operator:
         world, limit = self._world, self._world.chance.choice(LIMITS)
         subject = f"limit:{limit.name}", world.chance.choice(("", "a")) * (limit.scope == "tenant")
         world.rules = replace(world.rules, limit_sizes={**world.rules.limit_sizes, subject: 2 * limit.size})
+
+    def pause_limit(self, _: Node) -> None:
+        self.pausing.pause()
 
     def pause_tenant(self, node: Node, tenants: Collection[str] = (HELD_TENANT,)) -> None:
         self._world.rules = replace(self._world.rules, paused_tenants=tenants)

@@ -72,7 +72,7 @@ TASK_OPTIONS: dict[str, Draw] = {
     "tenant": _one_of(HELD_TENANT, PURGED_TENANT),
 }
 ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage", "raise_limit", "pause_tenant", "purge_tenant")
-ACTIONS += ("step_clock",)
+ACTIONS += ("step_clock", "pause_limit")
 # The task options that `Submit` has under another name, or that `scenario.draw` already varies.
 ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "unique": "records"}
 ALSO_DRAWN |= dict.fromkeys(("debounce_key", "max_delay_s"), "Scenario.edits")

@@ -11,7 +11,7 @@ import pytest
 from quorate.cluster.values.task import TASK_OPTIONS
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Handler
-from tests.dispatch import clock_steps, debouncing_scenarios, limits, options, scenario
+from tests.dispatch import clock_steps, debouncing_scenarios, limit_pausing, limits, options, scenario
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
@@ -22,7 +22,7 @@ CASES = (
     *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
     *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
-    *("limit reached", "tenant purged", "clock stepped"),
+    *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )
@@ -95,6 +95,11 @@ def test_a_limit_is_used_fully_and_starves_no_task(draw: Callable[[int], scenari
 def test_a_wrong_clock_neither_refills_nor_blocks_a_rate(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
     result = play(draw(seed))
     assert result.clean, result.why
+
+
+def test_a_paused_limit_holds_back_its_tasks_and_no_others() -> None:
+    results = [play(limit_pausing.throttled(seed)) for seed in range(6)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
 
 
 def test_fifty_nodes_share_the_work_of_six_partitions() -> None:

@@ -30,6 +30,15 @@ TasksArgument = Annotated[
         show_default=False,
     ),
 ]
+PausedArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="SUBJECT",
+        help="handler:NAME, lane:NAME or tenant:ID. limit:NAME: all tasks that use a named limit. limit:NAME/TENANT: "
+        "those of one tenant.",
+        show_default=False,
+    ),
+]
 SubjectArgument = Annotated[
     str,
     typer.Argument(
@@ -79,7 +88,7 @@ def set_limit(
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)
-    _warn_if_undeclared(view, subject)
+    _warn_if_undeclared(view, subject, "value")
     is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:", "limit:"))
     scope = "" if is_cluster_wide else " on every node"
     _print_result(view, f"{subject} is set to {number}" + scope, json_output)
@@ -106,20 +115,35 @@ def clear(
 
 
 @with_client
-def pause(client: Client, subject: TasksArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
-    """Pause a handler, lane or tenant.
+def pause(
+    client: Client,
+    subject: PausedArgument,
+    duration: Annotated[
+        str | None,
+        typer.Option("--for", metavar="DURATION", help="For a named limit, resume after this time, such as 30s."),
+    ] = None,
+    who: WhoOption = None,
+    json_output: JsonOption = False,
+) -> None:
+    """Pause a handler, lane, tenant or named limit.
 
     Running tasks finish. New tasks are still accepted, and wait until `quorate resume`.
     """
-    view = client.pause(subject, who=who)
+    view = client.pause(subject, for_s=None if duration is None else parse_duration(duration, "--for"), who=who)
     if not subject.startswith("tenant:"):  # here it names a tenant, not a handler
         _warn_if_unknown(client, subject)
-    _print_result(view, f"{subject} is paused: its tasks are kept until `quorate resume {subject}`", json_output)
+    _warn_if_undeclared(view, subject, "pause")
+    ends_ms = [each.until_ms for each in view.paused if each.subject == subject]
+    if duration is not None and not ends_ms:
+        _print_result(view, f"the pause of {subject} has already ended", json_output)
+        return
+    end = local_time(ends_ms[0]) if ends_ms and ends_ms[0] else f"`quorate resume {subject}`"
+    _print_result(view, f"{subject} is paused: its tasks are kept until {end}", json_output)
 
 
 @with_client
-def resume(client: Client, subject: TasksArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
-    """Resume a paused handler, lane or tenant."""
+def resume(client: Client, subject: PausedArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
+    """Resume a paused handler, lane, tenant or named limit."""
     view = client.resume(subject, who=who)
     _print_result(view, f"{subject} is resumed", json_output)
 
@@ -169,14 +193,14 @@ def _warn_if_unknown(client: Client, subject: str) -> None:
         warn_if_unknown(client, name)
 
 
-def _warn_if_undeclared(view: LimitsView, subject: str) -> None:
+def _warn_if_undeclared(view: LimitsView, subject: str, change: str) -> None:
     """Warn if the subject names a limit that no handler declares, or a tenant for a limit of another scope."""
     name, has_tenant, _ = subject.partition("/")
     scopes = {each.scope for each in view.named if each.subject == name}
     if name.startswith("limit:") and not scopes:
-        echo(f"no handler declares {name} now; the value applies when one does", err=True)
+        echo(f"no handler declares {name} now; the {change} applies when one does", err=True)
     elif has_tenant and scopes and "tenant" not in scopes:
-        echo(f'{name} does not have scope="tenant", so a value for one tenant has no effect', err=True)
+        echo(f'{name} does not have scope="tenant", so a {change} for one tenant has no effect', err=True)
 
 
 def _print_result(view: LimitsView, message: str, json_output: bool) -> None:
@@ -192,6 +216,7 @@ def _table(title: str, changes: Sequence[ChangeView]) -> Table:
         table.add_column(column, no_wrap=True)
     for change in changes:
         description = change.verb if change.value is None else f"{change.verb} to {change.value}"
+        description += f" until {local_time(change.until_ms)}" if change.until_ms else ""
         table.add_row(change.subject, description, change.who, local_time(change.at_ms))
     return table
 

@@ -131,24 +131,28 @@ class ControlMethods(BlockingCalls):
         """
         return self._change_limit("clear", subject, None, who)
 
-    def pause(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Stop starting the tasks of a handler, lane or tenant. Running tasks finish, and submits are still accepted.
+    def pause(self, subject: str, *, for_s: float | None = None, who: str | None = None) -> LimitsView:
+        """Stop starting the tasks of a handler, lane, tenant or named limit.
+
+        Running tasks finish, and submits are still accepted.
 
         Args:
-            subject: `"handler:NAME"`, `"lane:NAME"` or `"tenant:ID"`. `"source:NAME"` disables a handler source, and
-                `"node:HOST:PORT"` drains a node.
+            subject: `"handler:NAME"`, `"lane:NAME"`, `"tenant:ID"`, `"limit:NAME"` or `"limit:NAME/TENANT"`.
+                `"source:NAME"` disables a handler source, and `"node:HOST:PORT"` drains a node.
+            for_s: For a named limit, the seconds after which the pause ends, up to 366 days. A longer pause that is
+                already in effect stays. By default, the pause lasts until `resume`.
             who: The name to record for the change. The default is `user@host`.
 
         Returns:
             The limits, pauses and purges now in effect.
 
         Raises:
-            Refused: The subject is invalid.
+            Refused: The subject or the duration is invalid.
         """
-        return self._change_limit("pause", subject, None, who)
+        return self._run(self._conversation.pause(subject, for_s, who or caller(), self._timeout_s))
 
     def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
-        """Resume a paused handler, lane or tenant.
+        """Resume a paused handler, lane, tenant or named limit.
 
         Args:
             subject: The subject that was passed to `pause`.

@@ -5,6 +5,8 @@ Each method delegates to a component of the node. A handler is *missing* if it h
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.values.views import HandlersView, LimitsView
 
@@ -53,7 +55,8 @@ class ControlApi:
 
     def limits(self) -> LimitsView:
         """Return the current limits, pauses and purges from this node's copy of the ledger."""
-        return self._components.views.limits()
+        view = self._components.views.limits()
+        return replace(view, paused=view.paused + self._components.changes.paused_limits())
 
     def change_limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> LimitsView:
         """Set or clear a limit, or pause, resume or purge tasks.
@@ -75,7 +78,26 @@ class ControlApi:
             Unavailable: No quorum responded in time.
         """
         self._components.changes.limit(verb, subject, value, who=who, timeout_s=timeout_s)
-        return self._components.views.limits()
+        return self.limits()
+
+    def pause_limit(self, subject: str, for_s: float, *, who: str, timeout_s: float) -> LimitsView:
+        """Pause a named limit for a given time, unless it is already paused for longer.
+
+        Args:
+            subject: `limit:NAME`, or `limit:NAME/TENANT` for one tenant.
+            for_s: The duration in seconds, counted from this call.
+            who: Name of the caller, which is shown with the pause.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The limits after the change.
+
+        Raises:
+            Refused: The subject or duration is invalid, or a node runs a version before 0.5.
+            Unavailable: No quorum responded in time.
+        """
+        self._components.changes.pause_limit(subject, for_s, who=who, timeout_s=timeout_s)
+        return self.limits()
 
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
         """Release a unique value, so that the next submit with it creates a new task. Safe to repeat.

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from quorate.cluster.node.limits import legacy_limits
+from quorate.cluster.node.limits import legacy_limits, limit_pauses
 from quorate.cluster.node.limits.drains import drain_refusal, drained_nodes
 from quorate.cluster.node.limits.limit_commands import (
     CLUSTER_WIDE,
@@ -30,6 +30,7 @@ from quorate.cluster.node.limits.limit_commands import (
     command,
     parse_change,
 )
+from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.other_nodes import OtherNodes
@@ -37,6 +38,7 @@ from quorate.cluster.node.members.reachability import is_refused
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, unique_in_use_message
 from quorate.cluster.values.task import UNIQUE_VALUE
+from quorate.cluster.values.views import ChangeView
 from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuorum
 from quorate.consensus import Refused as RefusedByLedger
 
@@ -61,16 +63,37 @@ def ledger_errors(check_command: str) -> Iterator[None]:
         ) from error
 
 
+def _await_upgrade(action: str, version: str, older_nodes: Callable[[], list[str]], timeout_s: float) -> None:
+    """Raise `Refused` if an older node may still be running after a short wait, as in a new cluster."""
+    deadline = time.monotonic() + min(SWITCH_WAIT_S, timeout_s / 2)
+    while nodes := older_nodes():
+        if time.monotonic() >= deadline:
+            raise Refused(
+                f"`{action}` needs version {version} on every node, but {', '.join(nodes)} is older or unreachable: "
+                "finish the upgrade first"
+            )
+        time.sleep(0.02)
+
+
 class OperatorChanges:
     """Applies operators' changes. Thread-safe.
 
     The methods raise `Refused` or `Unavailable` if they fail, and are safe to repeat.
 
-    The parameter `who` of the methods names the operator.
+    The parameter `who` of the methods names the operator. `rate_ms` reads the rate clock, which times the `pauses`.
     """
 
-    def __init__(self, ledger: KeyService, limits: LimitsInForce, version: VersionTable, others: OtherNodes) -> None:
+    def __init__(
+        self,
+        ledger: KeyService,
+        limits: LimitsInForce,
+        version: VersionTable,
+        others: OtherNodes,
+        pauses: LimitPauses,
+        rate_ms: Callable[[], int],
+    ) -> None:
         self._ledger, self._limits, self._version, self._others = ledger, limits, version, others
+        self._pauses, self._rate_ms = pauses, rate_ms
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until a quorum responds and the local replica has all earlier changes."""
@@ -82,7 +105,30 @@ class OperatorChanges:
     def limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> None:
         """Set or clear a limit on `subject`, or pause, resume or purge it. Return when that applies on this node."""
         with ledger_errors("quorate limit list"):
-            self._propose(parse_change(verb, subject, value, who or "unknown"), timeout_s)
+            if not is_limit_pause(verb, subject):
+                self._propose(parse_change(verb, subject, value, who or "unknown"), timeout_s)
+            elif value is not None:
+                raise Refused(f"{verb} takes no number")
+            elif verb == Verb.PAUSE:
+                self.pause_limit(subject, None, who=who, timeout_s=timeout_s)
+            else:
+                fields = limit_pauses.resume(subject, self._rate_ms())
+                if not self._pauses.is_unused:  # otherwise the command would only shut out older nodes
+                    self._ledger.command(fields, timeout_s=timeout_s)
+                    _log.info("limit_resumed who=%s subject=%s", who or "unknown", subject)
+
+    def pause_limit(self, subject: str, for_s: float | None, *, who: str, timeout_s: float) -> None:
+        """Pause a named limit for a given time, or until it is resumed. Return when that applies on this node."""
+        with ledger_errors("quorate limit list"):
+            fields = limit_pauses.pause(subject, for_s, who or "unknown", self._rate_ms())
+            if self._pauses.is_unused:
+                _await_upgrade(f"pause {subject}", "0.5", self._others.before_0_5, timeout_s)
+            self._ledger.command(fields, timeout_s=timeout_s)
+        _log.info("limit_paused who=%s subject=%s for_s=%s", who or "unknown", subject, for_s)
+
+    def paused_limits(self) -> tuple[ChangeView, ...]:
+        """Return the pauses of named limits that are in force."""
+        return self._pauses.views(self._rate_ms(), time.time_ns() // 1_000_000)
 
     def rename(self, verb: Verb, old: str, new: str, *, who: str, timeout_s: float) -> None:
         """Add (RENAME) or remove (UNRENAME) the rule that handler `old` is now called `new`.
@@ -98,8 +144,8 @@ class OperatorChanges:
         deadline = time.monotonic() + timeout_s
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
-        if change.is_added_in_0_4:
-            self._await_upgrade(change, timeout_s)
+        if change.is_added_in_0_4 and not self._limits.table.state.needs_0_4:
+            _await_upgrade(" ".join(change.words()), "0.4", self._others.not_upgraded, timeout_s)
         is_typed = self._version.is_switched or change.is_added_in_0_4
         fields = command(change) if is_typed else self._command_before_switch(change, timeout_s)
         change_number, changed_at_ms = self._ledger.command(fields, timeout_s=timeout_s)
@@ -108,17 +154,6 @@ class OperatorChanges:
         # the caller's next submit is not purged too.
         while change.verb is Verb.PURGE and time.time() * 1000 < changed_at_ms + 1 and time.monotonic() < deadline:
             time.sleep(0.0005)
-
-    def _await_upgrade(self, change: Change, timeout_s: float) -> None:
-        """Raise `Refused` if an older node may still be running after a short wait, as in a new cluster."""
-        deadline = time.monotonic() + min(SWITCH_WAIT_S, timeout_s / 2)
-        while not self._limits.table.state.needs_0_4 and (nodes := self._others.not_upgraded()):
-            if time.monotonic() >= deadline:
-                raise Refused(
-                    f"`{' '.join(change.words())}` needs version 0.4 on every node, but {', '.join(nodes)} is older or "
-                    "unreachable: finish the upgrade first"
-                )
-            time.sleep(0.02)
 
     def _command_before_switch(self, change: Change, timeout_s: float) -> list[Any]:
         """Validate a change, and return its ledger command in the old format, which 0.2 nodes also apply.

@@ -133,7 +133,7 @@ def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change
     kind, colon, name = subject.partition(":")
     kinds = (*_KINDS_BY_VERB[action], _ADDED_IN_0_4[action])
     if kind not in kinds or (kind in UNNAMED and colon):
-        raise _unknown_subject(kinds, subject)
+        raise _unknown_subject((*kinds, Kind.LIMIT) if action in (Verb.PAUSE, Verb.RESUME) else kinds, subject)
     return Change(verb=action, subject=Subject(Kind(kind), name), value=value, who=who)
 
 

@@ -22,6 +22,7 @@ CLUSTER_VERSION = 3
 LINK_PROTOCOL = 2  # spoken by nodes that support CLUSTER_VERSION
 # The `protocol_min` of a table that has applied a command which version 0.4 added. See `OtherNodes.not_upgraded`.
 LINK_PROTOCOL_0_4 = 3
+LINK_PROTOCOL_0_5 = 4  # the same for version 0.5; see `OtherNodes.before_0_5`
 
 
 def switch_command() -> list[Any]:

@@ -55,6 +55,7 @@ class NodeNews:
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
         not_upgraded: The result of `OtherNodes.not_upgraded`, or None if the node does not report it.
+        before_0_5: The same for `OtherNodes.before_0_5`.
     """
 
     name: str = ""
@@ -77,6 +78,7 @@ class NodeNews:
     dead: int = 0
     has_waiters: bool = False
     not_upgraded: Sequence[str] | None = None
+    before_0_5: Sequence[str] | None = None
 
 
 def encode_news(news: NodeNews) -> bytes:
@@ -91,6 +93,7 @@ def encode_news(news: NodeNews) -> bytes:
         "api": news.api,
         "waiters": news.has_waiters,
         "not_upgraded": news.not_upgraded,
+        "before_0_5": news.before_0_5,
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "absent": list(news.absent[:HANDLERS_MAX]),
@@ -193,6 +196,7 @@ def decode_news(status: bytes) -> NodeNews:
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
             not_upgraded=None if data.get("not_upgraded") is None else tuple(map(str, data["not_upgraded"])),
+            before_0_5=None if data.get("before_0_5") is None else tuple(map(str, data["before_0_5"])),
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))

@@ -6,7 +6,9 @@ receives them.
 
 from __future__ import annotations
 
-from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
+from collections.abc import Callable, Sequence
+
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4, LINK_PROTOCOL_0_5
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.consensus import KeyService
@@ -42,15 +44,22 @@ class OtherNodes:
         The first use of a command that 0.4 added must wait until there are none, because it shuts them out. A node
         that is down does not count once its session has closed.
         """
+        return self._older_than(LINK_PROTOCOL_0_4, lambda news: news.not_upgraded)
+
+    def before_0_5(self) -> list[str]:
+        """Return the nodes that run, or may run, a version before 0.5. See `not_upgraded`."""
+        return self._older_than(LINK_PROTOCOL_0_5, lambda news: news.before_0_5)
+
+    def _older_than(self, protocol_min: int, report_in: Callable[[NodeNews], Sequence[str] | None]) -> list[str]:
         ledger, own = self._ledger, self._ledger.statistics().node
         protocols = ledger.peer_protocols()
-        found = {peer for peer, protocol in protocols.items() if protocol < LINK_PROTOCOL_0_4}
+        found = {peer for peer, protocol in protocols.items() if protocol < protocol_min}
         if own in ledger.members():
             return sorted(found | {each.node for each in ledger.sessions() if each.open} - {own, *protocols})
         # A non-voting node is connected only to the voters, so it relies on their reports.
         statuses = ledger.peer_status()
         for voter in protocols:
-            reported = decode_news(statuses[voter][1]).not_upgraded if voter in statuses else None
+            reported = report_in(decode_news(statuses[voter][1])) if voter in statuses else None
             found.update([voter] if reported is None else reported)
         return sorted(found - {own})
 

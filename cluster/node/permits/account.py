@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from itertools import count
 from typing import Any, NamedTuple
 
+from quorate.cluster.node.limits.limit_pauses import FOREVER_MS
 from quorate.cluster.node.permits.needs import Need
 from quorate.cluster.node.permits.permits_table import OPCODE, PermitsTable
 from quorate.cluster.values.log.records import RawRecords
@@ -89,7 +90,7 @@ class Account:
 
     def tick(self, now: float, wall_ms: int) -> None:
         """Advance the rate clock. Call this before any other method is given this `wall_ms`."""
-        if self.clock.tick(now, wall_ms, self.table.newest_ms):
+        if self.clock.tick(now, wall_ms, max(self.table.newest_ms, self.table.pauses.newest_ms)):
             self.request_upkeep()
 
     def next_position(self, wall_ms: int) -> int:
@@ -100,7 +101,7 @@ class Account:
     def free(self, need: Need, wall_ms: int, waiter: int = 0) -> int:
         """Return the units that a waiter, or a newcomer, could take. The result may be negative."""
         subject, own = need.subject, self.session
-        if not self.table.has_room_for(subject):
+        if not self.table.has_room_for(subject) or self.closed_until_ms(need, wall_ms):
             return 0
         usage = self.table.usage(subject)
         used = (
@@ -114,9 +115,17 @@ class Account:
         return need.size - used - reserved
 
     def free_at_ms(self, need: Need, missing: int, wall_ms: int) -> int | None:
-        """Return the wall-clock time at which `free` has grown by `missing`, or None if time alone is not enough."""
+        """Return the wall-clock time at which `free` may have grown by `missing`, or None if time is not enough."""
+        if until_ms := self.closed_until_ms(need, wall_ms):
+            return None if until_ms == FOREVER_MS else until_ms
         expiry_ms = self.table.usage(need.subject).expiry_ms(missing, self.clock.at(wall_ms))
         return None if expiry_ms is None else self.clock.to_wall_ms(expiry_ms)
+
+    def closed_until_ms(self, need: Need, wall_ms: int) -> int:
+        """Return the wall-clock time at which a paused limit opens, `FOREVER_MS` if it has none, or 0 if it is open."""
+        pauses = self.table.pauses
+        until_ms = pauses.until_ms(need.name, need.tenant, self.clock.at(wall_ms)) if pauses else 0
+        return until_ms if until_ms in (0, FOREVER_MS) else self.clock.to_wall_ms(until_ms)
 
     def request(self, take: Take) -> None:
         self._takes.append(take)

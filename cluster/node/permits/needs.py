@@ -28,6 +28,11 @@ class Need(NamedTuple):
     limit: Limit
     name: str
 
+    @property
+    def tenant(self) -> str:
+        """The digest of the tenant that it counts for, or "" if the limit has another scope."""
+        return self.subject.rpartition("/")[2] if self.limit.scope == TENANT else ""
+
     def units(self, cost: int) -> int:
         return units_of(cost, self.size, is_weighted=self.limit.weighted)
 

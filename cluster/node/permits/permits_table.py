@@ -23,6 +23,7 @@ from typing import Any
 
 import msgpack
 
+from quorate.cluster.node.limits.limit_pauses import LimitPauses
 from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
 from quorate.cluster.node.permits.needs import period_ms_of, units_of
 from quorate.cluster.node.permits.rate_clock import RateClock
@@ -59,6 +60,7 @@ class PermitsTable:
         on_change: Called on the ledger's thread after each command. It must not block.
         newest_ms: The latest time that an open session has sent. Not replicated.
         clock: This node's clock for reading the table. The table itself never uses it.
+        pauses: The table of paused limits, which only the nodes consult. The ledger needs both tables.
     """
 
     name = "permits"
@@ -68,6 +70,7 @@ class PermitsTable:
     def __init__(self) -> None:
         self.is_unused = True
         self.newest_ms, self.clock = 0, RateClock()
+        self.pauses = LimitPauses(on_resume=self._wake_all)
         self.changes: deque[str] = deque()
         self.on_change: Callable[[], None] = lambda: None
         self._usages: OrderedDict[str, Usage] = OrderedDict()  # in the order in which they are swept
@@ -127,6 +130,9 @@ class PermitsTable:
                 sessions[session].subjects.add(subject)
         self._usages, self._sessions, self.is_unused = usages, sessions, not pieces
         self.newest_ms = max((usage.spent_ms for usage in usages.values()), default=0)
+        self._wake_all()
+
+    def _wake_all(self) -> None:
         self.changes.append(EVERYTHING)
         self.on_change()
 

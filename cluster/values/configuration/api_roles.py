@@ -28,7 +28,7 @@ class Role(IntEnum):
 # no token, because the receiving node verifies the report itself.
 REQUIRED_ROLES = {
     "SessionEnded": Role.ANYONE,
-    **dict.fromkeys(("Submit", "Reserve", "Cancel", "FreeUnique"), Role.SUBMIT),
+    **dict.fromkeys(("Submit", "Reserve", "Cancel", "FreeUnique", "PauseLimit"), Role.SUBMIT),
     **dict.fromkeys(
         ("Status", "Wait", "Count", "View", "Members", "Lanes", "Runs", "Labels", "Limits", "Handlers"), Role.READ
     ),

@@ -103,12 +103,13 @@ class ChangeView:
     """One change to a limit, pause, purge or rename.
 
     Attributes:
-        number: The sequence number of the change.
+        number: The sequence number of the change, or 0 for the pause of a named limit.
         at_ms: When it was made, in milliseconds since the Unix epoch.
         who: Who made it.
         verb: `"set"`, `"clear"`, `"pause"`, `"resume"` or `"purge"`; in a history also `"rename"` or `"unrename"`.
         subject: What it applies to, such as `"handler:NAME"`, `"lane:NAME"` or `"workers"`.
         value: The new limit for `"set"`, otherwise `None`.
+        until_ms: When a pause with a duration ends, in milliseconds since the Unix epoch, otherwise `None`.
     """
 
     number: int
@@ -117,6 +118,7 @@ class ChangeView:
     verb: str
     subject: str
     value: int | None = None
+    until_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -92,6 +92,24 @@ def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: Lo
     client.wait(list(tenants), WITHIN_S)
 
 
+def test_a_limit_can_be_paused_for_a_time_or_until_it_is_resumed(cluster: LocalCluster, client: Client) -> None:
+    def paused(api: str) -> list[str]:
+        with Client(api) as one:
+            return [each.subject for each in one.limits().paused]
+
+    assert "use limit:NAME" in command(cluster, "pause", "handler:call", "--for", "1s")
+    assert "pause for one tenant has no effect" in command(cluster, "pause", "limit:daily/acme", "--for", "0")
+    assert "limit:calls/long is paused" in command(cluster, "pause", "limit:calls/long", "--for", "1h")
+    assert "pause until" in command(cluster, "limit", "list")
+    until(lambda: all(paused(api) == ["limit:calls/long"] for api in apis(cluster)), "all nodes know", WITHIN_S)
+    client.pause("limit:calls/short", for_s=0.5)
+    long, short = (client.options(tenant=name).submit("call").key for name in ("long", "short"))
+    assert final_states(client, [short]) == {TaskState.DONE}
+    assert done(client, [long]) == []
+    command(cluster, "resume", "limit:calls/long")
+    assert final_states(client, [long]) == {TaskState.DONE}
+
+
 def test_one_tenant_can_be_paused_resumed_and_purged(cluster: LocalCluster, client: Client) -> None:
     for tenant in ("held", "gone"):
         assert command(cluster, "pause", f"tenant:{tenant}").startswith(f"tenant:{tenant} is paused")

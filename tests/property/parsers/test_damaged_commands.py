@@ -10,7 +10,7 @@ from hypothesis import given
 from quorate.cluster.node.all_tables import new_tables
 from quorate.cluster.node.cancels import cancels_table as cancels
 from quorate.cluster.node.handlers import labels_table as labels
-from quorate.cluster.node.limits import legacy_limits, limit_commands
+from quorate.cluster.node.limits import legacy_limits, limit_commands, limit_pauses
 from quorate.cluster.node.members.cluster_version import switch_command
 from quorate.cluster.node.ordering import bursts, task_order
 from quorate.cluster.node.partitions import partitions_table as partitions
@@ -50,6 +50,8 @@ COMMANDS: dict[str, list[Any]] = {
     "limit": [limit_commands.OPCODE, "set", "rate", "h", 60, "", "who"],
     "rename": [limit_commands.OPCODE, "rename", "handler", "h", None, "g", "who"],
     "named limit": [limit_commands.OPCODE_0_4, "set", "limit", "tokens/acme", 60, "", "who"],
+    "pause limit": limit_pauses.pause("limit:tokens/acme", 30, "who", NOW_MS),
+    "resume limit": limit_pauses.resume("limit:tokens/acme", NOW_MS),
     "permits": [
         *(permits_table.OPCODE, SESSION, 1, NOW_MS),
         [["1:a", 1, [[2000, 1]], [[1, 2]]]],

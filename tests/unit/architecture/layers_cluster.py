@@ -41,7 +41,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
         "events failed_runs instructions ledger_calls live_task node_events record_classifier run_rules steps "
         "suspects task_life task_store terms timers"
     ),
-    "limits": "drains fair_shares legacy_limits limit_commands limits_table operator_rules renames totals",
+    "limits": "limit_pauses drains fair_shares legacy_limits limit_commands limits_table operator_rules renames totals",
     "load": "backlog_counts run_history",
     "members": "cluster_version handler_directory node_news votes",
     "monitoring": "activity diagnosis health",

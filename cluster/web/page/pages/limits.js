@@ -28,7 +28,7 @@ export default {
     ];
     const what = [
       { name: "Subject", cell: (one) => one.subject, kind: "break" },
-      { name: "Setting", cell: (one) => `${VERBS[one.verb] ?? one.verb} ${one.value == null ? "" : count(one.value)}` },
+      { name: "Setting", cell: (one) => `${VERBS[one.verb] ?? one.verb} ${one.until_ms ? `until ${exactly(one.until_ms)}` : one.value == null ? "" : count(one.value)}` },
     ];
     return html`
       ${mayAct ? html`<form @submit=${set}>

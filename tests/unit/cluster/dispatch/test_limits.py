@@ -147,7 +147,7 @@ def test_a_purge_can_be_forgotten(ledger: Ledger) -> None:
         ("set", "nonsense", 1, "handler:NAME"),
         ("set", "lane:gpu", 1, "cpu-short"),
         ("set", "handler:" + "x" * (NAME_CHARACTERS_MAX + 1), 1, "characters"),
-        ("pause", "workers", None, "handler:NAME, lane:NAME, source:NAME, node:NAME or tenant:NAME"),
+        ("pause", "workers", None, "handler:NAME, lane:NAME, source:NAME, node:NAME, tenant:NAME or limit:NAME"),
         ("purge", "source:modules", None, "handler:NAME, lane:NAME or tenant:NAME"),
         ("pause", "handler:", None, "characters"),
         ("pause", "handler:pdf", 3, "no number"),
