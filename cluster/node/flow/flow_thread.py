@@ -218,6 +218,7 @@ class FlowThread:
         tasks, queues = self._tasks, self._queues
         self._is_connected = tasks.state.is_connected = not self._connection.is_cut_off
         tasks.state.is_drained = self.is_drained or tasks.is_stopping
+        self._permits.account.tick(now, wall_ms)
         tasks.apply_cancellations(now)
         for item in items:
             self._handle_item(item, now, wall_ms)

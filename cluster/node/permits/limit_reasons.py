@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from quorate.cluster.node.limits.limit_commands import Kind
+from quorate.cluster.node.limits.limit_pauses import FOREVER_MS
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.needs import Need
@@ -16,25 +17,31 @@ from quorate.executor.handlers.limit import TENANT
 UPGRADE = Reason(Cause.UPGRADE, "the handler has limits, which apply only once no node runs a version before 0.4")
 
 
-def reason_of(need: Need, tenant: str, rules: OperatorRules) -> Reason:
+def reason_of(account: Account, need: Need, tenant: str, rules: OperatorRules, wall_ms: int) -> Reason:
     """Return a reason that is equal for all tenants with the same value. `tenant` is a digest."""
     has_own_value = need.limit.scope == TENANT and (need.name, tenant) in rules.limit_sizes
-    return _reason(need.name, need.limit, need.size, rules.tenant_ids.get(tenant, "") if has_own_value else "")
+    reason = _reason(need.name, need.limit, need.size, rules.tenant_ids.get(tenant, "") if has_own_value else "")
+    if until_ms := account.closed_until_ms(need, wall_ms):
+        text = f"waiting for {need.name}, which is paused"
+        return Reason(reason.cause, text, need.name, 0 if until_ms == FOREVER_MS else until_ms)
+    return reason
 
 
 def detailed_reason(
-    account: Account, need: Need, tenant: str, rules: OperatorRules, waiter: Waiter | None, now_ms: int
+    account: Account, need: Need, tenant: str, rules: OperatorRules, waiter: Waiter | None, wall_ms: int
 ) -> Reason:
     """Return `reason_of` with the limit's current use, and the earliest time at which the first task fits."""
-    reason, usage = reason_of(need, tenant, rules), account.table.usage(need.subject)
+    reason = reason_of(account, need, tenant, rules, wall_ms)
+    if account.closed_until_ms(need, wall_ms):
+        return reason
     units, number = (1, 0) if waiter is None else (waiter.units, waiter.number)
-    used, free = usage.used(now_ms), account.free(need, now_ms, number)
+    used, free = account.table.usage(need.subject).used(account.clock.at(wall_ms)), account.free(need, wall_ms, number)
     text = f"{reason.text}: {used:,} {'is' if used == 1 else 'are'} used"
     if (reserved := need.size - used - free) > 0:
         text += f", {reserved:,} {'is' if reserved == 1 else 'are'} reserved for earlier tasks"
     if waiter is not None and waiter.task is not None and need.limit.weighted:
         text += f", and task {waiter.task.key} is next and needs {units:,}"
-    until_ms = usage.expiry_ms(units - free, now_ms) if units > free else None
+    until_ms = account.free_at_ms(need, units - free, wall_ms) if units > free else None
     return reason._replace(text=text, until_ms=until_ms or 0)
 
 

@@ -63,6 +63,7 @@ class Limiting(Hold):
         self._offered_until_s: dict[QueueId, float | None] = {}  # None until the lender has seen the queue
         self._mean_costs: dict[str, int] = {}  # in the last request of each limited handler
         self._reviewed_terms: object = None
+        self._wall_ms = 0  # at the last `poll`
 
     def applies_to(self, queue: QueueId) -> bool:
         if declared := self._node.limits(queue.handler):
@@ -78,7 +79,7 @@ class Limiting(Hold):
 
     def reason(self, queue: QueueId) -> Reason | None:
         if (waiter := self._waiter_before(queue)) is not None:
-            return reason_of(waiter.need, waiter.queue.tenant, self._node.rules)
+            return reason_of(self.account, waiter.need, waiter.queue.tenant, self._node.rules, self._wall_ms)
         return UPGRADE if not self._node.may_use_permits() and self.applies_to(queue) else None
 
     def explain(self, queue: QueueId, wall_ms: int) -> Reason | None:
@@ -125,13 +126,14 @@ class Limiting(Hold):
             return None
         self._park(queue, waiter)
         self._index.note_turn(queue)
-        return reason_of(waiter.need, queue.tenant, self._node.rules)
+        return reason_of(self.account, waiter.need, queue.tenant, self._node.rules, wall_ms)
 
     @property
     def next_poll_s(self) -> float | None:
         return self.waiters.next_poll_s
 
     def poll(self, now: float, wall_ms: int) -> None:
+        self._wall_ms = wall_ms
         self.waiters.poll(now, wall_ms)
 
     def request(self, records: RawRecords, now: float, wall_ms: int, *, is_claimed: bool = False) -> int:
