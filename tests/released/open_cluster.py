@@ -14,7 +14,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
-from datetime import datetime
+from datetime import date, datetime
 from functools import partial
 from pathlib import Path
 
@@ -22,6 +22,7 @@ from cluster import Client, ResultGone  # as programs of 0.1 did
 
 SET_FLAGS, UP = 0x8914, 0x1  # SIOCSIFFLAGS, IFF_UP
 WITHIN_S = 120.0
+DELAYED_UNTIL = date(2027, 12, 1)  # the stored delays, retries and results end some days after this
 
 
 def main(release: str, directory: str) -> None:
@@ -37,7 +38,7 @@ def main(release: str, directory: str) -> None:
     try:
         addresses = ",".join(node["api"] for node in json.loads(Path("here/cluster.json").read_text())["nodes"])
         with Client(addresses, timeout_s=WITHIN_S) as client:
-            look = {"0.1": look_at_0_1, "0.2": look_at_0_2, "0.3": look_at_0_3}[release]
+            look = {"0.1": look_at_0_1, "0.2": look_at_0_2, "0.3": look_at_0_3, "0.4": look_at_0_4}[release]
             print(json.dumps(look(client, made, notes)))
     finally:
         quorate("down")
@@ -93,11 +94,12 @@ def look_at_0_2(client: Client, made: dict, notes: Path) -> dict:
     found["not delayed any more"] = [key for key in ahead if states([key]) != ["delayed"]]
     found |= {name: states([made[name]]) for name in ("doubted", "retrying_late", "cancelled")}
 
-    runs = Counter(int(line.split()[1]) for line in notes.read_text().splitlines())
-    ran_before = {int(line.split()[1]) for line in notes.with_name("notes.txt").read_text().splitlines()}
+    runs, ran_before = runs_in(notes), runs_in(notes.with_name("notes.txt"))
     found["never ran"] = [key for key in waiting if key not in runs and key not in ran_before]
     found["ran twice"] = [key for key, count in runs.items() if count > 1]
     must_not_run = [*made["done"], *made["tenants_done"], made["cancelled"], made["doubted"], *ahead]
+    if date.today() < DELAYED_UNTIL:
+        must_not_run.append(made["retrying_late"])
     found["ran and must not"] = [key for key in must_not_run if key in runs]
     return found
 
@@ -112,11 +114,43 @@ def look_at_0_3(client: Client, made: dict, notes: Path) -> dict:
     found = look_at_0_2(client, made, notes)
     runs = [(name, int(key)) for name, key in map(str.split, notes.read_text().splitlines())]
     found["never ran"] += sorted(set(added) - {key for _, key in runs})
+    found["were waiting"] = sorted({*found["were waiting"], *states_of(client, added)})
     found["typed result"] = client.result(made["typed"])
     found["out of order"] = [
         order for order, keys in ordered.items() if [key for name, key in runs if name == f"ordered-{order}"] != keys
     ]
     return found
+
+
+def look_at_0_4(client: Client, made: dict, notes: Path) -> dict:
+    """This cluster adds named limits, a paused tenant, 4,000 tenants, a purged backlog, debouncing and a fan-out."""
+    states = partial(states_of, client)
+    fan_out = client.submit_many("keep", [(number,) for number in range(40)], unique_scope="report:1")
+    burst = client.options(debounce_key="doc:2", delay_s=1).submit("debounced", 9)
+    found = {
+        "paused tenants": states(made["frozen"] + made["crowd"]),
+        "override is known": "limit:seats/acme" in str(client.limits()),
+        "fan-out is known": list(fan_out.keys) == made["fan_out"],
+        "burst is open": burst.key == made["debounced_open"],
+    }
+    client.set_limit("limit:tokens", 1000)
+    for subject in ("handler:crowd", "handler:purged", "handler:debounced", "tenant:frozen"):
+        client.resume(subject)
+    added = [*made["metered"], *made["frozen"], *made["crowd"], made["debounced"], made["debounced_open"]]
+    client.wait([*added, *made["purged"]], WITHIN_S)
+    found |= look_at_0_3(client, made, notes)
+    found["were waiting"] = sorted({*found["were waiting"], *states(added)})
+    found["debounced results"] = [client.result(made["debounced"]), client.result(made["debounced_open"])]
+    found["purged"] = states(made["purged"])
+    runs, ran_before = runs_in(notes), runs_in(notes.with_name("notes.txt"))
+    found["never ran"] += [key for key in added if key not in runs and key not in ran_before]
+    found["ran and must not"] += [key for key in made["metered_done"] + made["purged"] + made["fan_out"] if key in runs]
+    return found
+
+
+def runs_in(notes: Path) -> Counter[int]:
+    """Return how often each key has run."""
+    return Counter(int(line.split()[1]) for line in notes.read_text().splitlines())
 
 
 def quorate(*words: str) -> str:

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.chaos.upgrades.versioned_node import unpack
+from tests.released.open_cluster import DELAYED_UNTIL
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
@@ -21,13 +22,23 @@ STORED_AT = {
     "0.1": Path("/tmp/quorate-capsule"),
     "0.2": Path("/tmp/quorate-capsule-2"),
     "0.3": Path("/tmp/quorate-capsule-3"),
+    "0.4": Path("/tmp/quorate-capsule-4"),
 }  # clusters remember their paths
-DELAYED_UNTIL = date(2027, 12, 1)  # the stored delays, retries and results end some days after this
 # Each cluster's longest delay and its idempotency key end one year after it was stored.
 YEAR_ENDS_AT = {
     "0.1": datetime(2027, 12, 21, 4, 1, tzinfo=UTC),
     "0.2": datetime(2027, 12, 25, 18, 49, tzinfo=UTC),
     "0.3": datetime(2027, 12, 26, 23, 18, tzinfo=UTC),
+    "0.4": datetime(2027, 12, 29, 23, 32, tzinfo=UTC),
+}
+SINCE_0_3 = {"typed result": ["Parcel", 5, "Europe/Berlin"], "out of order": []}
+SINCE_0_4 = {
+    "paused tenants": ["waiting"],
+    "override is known": True,
+    "fan-out is known": datetime.now(UTC) < YEAR_ENDS_AT["0.4"],
+    "burst is open": True,
+    "debounced results": [4, 9],
+    "purged": ["cancelled"],
 }
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
@@ -66,9 +77,7 @@ def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
     }
 
 
-@pytest.mark.parametrize(
-    ("release", "added"), [("0.2", {}), ("0.3", {"typed result": ["Parcel", 5, "Europe/Berlin"], "out of order": []})]
-)
+@pytest.mark.parametrize(("release", "added"), [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_3 | SINCE_0_4)])
 def test_a_later_cluster_opens_whole(kafka_parts: None, release: str, added: dict) -> None:
     found = opened(release, STORED_AT[release])
     late_retry, result = found.pop("retrying_late"), found.pop("result")

@@ -48,6 +48,7 @@ class VersionedNode:
             "0.1": ("cluster.cli.main", released),
             "0.2": ("quorate.cluster.cli.main", released),
             "0.3": ("quorate.cluster.cli.main", released),
+            "0.4": ("quorate.cluster.cli.main", released),
             "today": ("quorate.cluster.cli.main", ROOT),
         }
         self._arguments = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
