@@ -44,7 +44,7 @@ from quorate.executor.typed_values.repairs import Repair, attach_repairs
 PAYLOAD_BYTES_MAX = 900_000
 READ_WHOLE_BYTES = 1000  # `call_shape` decodes arguments up to this size; above it, skipping values is faster
 WHY_CHARS_MAX = 500  # the maximum length of the reason in an `encode_lost` placeholder
-_EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
+EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
 _EXT_FIRST_BYTES = {0xC7, 0xC8, 0xC9, 0xD4, 0xD5, 0xD6, 0xD7, 0xD8}  # a msgpack extension starts with one
 _ONLY_STR = frozenset({str})
 _NO_POSITIONS: frozenset[int | str] = frozenset()
@@ -56,7 +56,7 @@ def _to_ext(zones: list[str], value: object) -> msgpack.ExtType:
     """Encode a value as a msgpack extension type. For a datetime, also append its zone's name to `zones`."""
     if isinstance(value, datetime):
         zones.append(zone_name(value))
-        return msgpack.ExtType(_EXT_DATETIME, value.isoformat().encode())
+        return msgpack.ExtType(EXT_DATETIME, value.isoformat().encode())
     if isinstance(value, Decimal):
         return msgpack.ExtType(_EXT_DECIMAL, str(value).encode())
     if isinstance(value, uuid.UUID):
@@ -67,7 +67,7 @@ def _to_ext(zones: list[str], value: object) -> msgpack.ExtType:
 
 
 def _from_ext(code: int, data: bytes) -> object:
-    if code == _EXT_DATETIME:
+    if code == EXT_DATETIME:
         return datetime.fromisoformat(data.decode())
     if code == _EXT_DECIMAL:
         return Decimal(data.decode())
@@ -153,7 +153,7 @@ def encode_value(value: object) -> bytes:
         return _encode(value, "value")
     plain = nearest_value(value)
     require_plain(plain, "value")
-    if repairs := find_repairs(value, plain, Use.CONVERTIBLE, "value"):
+    if repairs := find_repairs(value, plain, Use.CONVERTIBLE, "value", nearest_value):
         with suppress(PayloadError):  # a result that fits only without its repairs is better than none
             return _encode(plain, "value", repairs=repairs)
     return _encode(plain, "value")

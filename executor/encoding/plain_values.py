@@ -19,6 +19,7 @@ from pathlib import PurePath
 from typing import Any, cast
 from uuid import UUID
 
+from quorate.executor.encoding.set_order import ordered_members
 from quorate.executor.errors import PayloadError
 
 # Each function copies the content of a subclass's instance. `str(value)` would call the subclass's own `__str__`.
@@ -103,8 +104,10 @@ def nearest_value(value: object, depth: int = 0) -> object:
     if isinstance(value, timedelta):
         return value.total_seconds()
     if isinstance(value, Set):
-        value = list(value)
-    elif _is_array(value):
+        if depth > DEPTH_MAX:
+            return list(value)
+        return [plain for _, plain in ordered_members(value, lambda member: nearest_value(member, depth + 1))]
+    if _is_array(value):
         value = cast(Any, value).tolist()
     elif dataclasses.is_dataclass(value) and not isinstance(value, type):
         value = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}

@@ -14,6 +14,7 @@ from enum import Enum
 from typing import Any
 
 from quorate.executor.encoding.plain_values import DEPTH_MAX, has_repeated_keys, nearest_key, nearest_value
+from quorate.executor.encoding.set_order import ordered_members
 from quorate.executor.errors import PayloadError
 
 
@@ -51,7 +52,9 @@ def flatten(value: Any, depth: int = 0) -> object:
         if len(plain) < len(value) or has_repeated_keys(value):
             raise PayloadError(f"a {type(value).__qualname__} has several values for one plain key; send lists instead")
         return plain
-    if isinstance(value, Set | list | tuple):
+    if isinstance(value, Set):
+        return [plain for _, plain in ordered_members(value, lambda member: flatten(member, depth + 1))]
+    if isinstance(value, list | tuple):
         return [flatten(one, depth + 1) for one in value]
     return nearest_value(value)  # for example, a path becomes text
 

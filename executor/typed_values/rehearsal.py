@@ -10,7 +10,7 @@ tuple that arrives as a list because its field is `Any`. An exact match is alway
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Mapping, Set
+from collections.abc import Callable, Iterator, Mapping, Set
 from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal
@@ -20,6 +20,7 @@ from pathlib import Path, PurePath
 from typing import Any
 
 from quorate.executor.encoding.plain_values import require_plain
+from quorate.executor.encoding.set_order import ordered_members
 from quorate.executor.errors import PayloadError
 from quorate.executor.typed_values.conversion import CLASSES_CACHED_MAX, Converter
 from quorate.executor.typed_values.flattening import field_names, flatten, is_model_class
@@ -58,18 +59,22 @@ class _Differs(Exception):
     """Two values differ. The model that holds them may still be able to restore its field."""
 
 
-def find_repairs(sent: object, plain: Any, use: Use, path: str) -> Repair:
-    """Return the repairs for the models in `sent`. Raises `PayloadError` only if `use` is `REBUILT`."""
+def find_repairs(sent: object, plain: Any, use: Use, path: str, to_plain: Callable[[Any], object] = flatten) -> Repair:
+    """Return the repairs for the models in `sent`, of which `to_plain` has made `plain`.
+
+    Raises `PayloadError` only if `use` is `REBUILT`.
+    """
     if use is Use.UNKNOWN:
         try:
-            return find_repairs(sent, plain, Use.REBUILT, path)
+            return find_repairs(sent, plain, Use.REBUILT, path, to_plain)
         except PayloadError as error:
             return {"refusal": _short(str(error))}
     if use is Use.PLAIN or type(sent) in _SCALARS:
         return {}
     if not is_model_class(type(sent)):
-        pairs = enumerate(zip(items_of(sent), items_of(plain), strict=False))
-        return repair_of_items((index, find_repairs(*pair, use, f"{path}[{index}]")) for index, pair in pairs)
+        items = [one for one, _ in ordered_members(sent, to_plain)] if isinstance(sent, Set) else items_of(sent)
+        pairs = enumerate(zip(items, items_of(plain), strict=False))
+        return repair_of_items((index, find_repairs(*pair, use, f"{path}[{index}]", to_plain)) for index, pair in pairs)
     try:
         repair = _model_repair(sent, plain, use, path)
         if repair is not None and type(plain) not in REPAIRABLE:
@@ -229,7 +234,9 @@ class _Comparison:
         members = {member: member for member in built}
         if len(sent) == len(built) and all(member in members for member in sent):
             repairs = [(members[one], self.values(one, members[one], ABSENT, path, is_exact=is_exact)) for one in sent]
-            return repair_of_items((member_position(member), repair) for member, repair in repairs if repair)
+            needed = {member: repair for member, repair in repairs if repair}
+            order = ordered_members(sent, flatten) if needed else ()
+            return repair_of_items((member_position(members[one]), needed[one]) for one, _ in order if one in needed)
         if is_exact or sorted(map(member_position, sent)) != sorted(map(member_position, built)):
             raise _Differs(f"{path} would arrive with other members")
         return {}

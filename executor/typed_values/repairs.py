@@ -142,13 +142,14 @@ def plain_field(model: object, plain: Any, name: str) -> Any:
 
 
 def field_values(model: Any) -> dict[str, Any]:
-    """Return the fields of a model, including the extra fields of a pydantic model."""
+    """Return the fields of a model, followed by the extra fields of a pydantic model in a fixed order."""
     # Reading a deprecated pydantic field with `getattr` would warn.
     stored = vars(model) if hasattr(model, "__pydantic_fields_set__") else {}
     values = {
         name: stored[name] if name in stored else getattr(model, name, ABSENT) for name in field_names(type(model))
     }
-    return values | (getattr(model, "__pydantic_extra__", None) or {})
+    extra = getattr(model, "__pydantic_extra__", None)
+    return values | {name: extra[name] for name in sorted(extra, key=str)} if extra else values
 
 
 def set_attribute(model: Any, name: str, value: object) -> None:

@@ -154,8 +154,8 @@ MUTANTS: dict[str, Mutant] = {
         (
             Edit(
                 "cluster/client/submitting/unique_scope.py",
-                "_digest(scope, task)",
-                "_digest(__import__('uuid').uuid4().hex, task)",
+                "= _digest(scope, task,",
+                "= _digest(__import__('uuid').uuid4().hex, task,",
             ),
         )
     ),

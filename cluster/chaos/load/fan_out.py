@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import dataclass
 from functools import cache
 
 from quorate.cluster.chaos.checking.fan_outs import PARTS
@@ -14,6 +15,14 @@ from quorate.executor import Context, handler
 TIMEOUT_S = 5.0  # after this, the parent fails and is retried, perhaps on a node that is not cut off
 
 
+@dataclass(frozen=True)
+class Part:
+    """The argument of one part. Each process iterates over `tags` in another order, which must not change its key."""
+
+    index: int
+    tags: frozenset[str] = frozenset({"red", "green", "blue", "cyan", "yellow", "magenta"})
+
+
 @cache
 def _client() -> Client:
     return Client(timeout_s=TIMEOUT_S)
@@ -22,7 +31,7 @@ def _client() -> Client:
 @handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
 def chaos_fan_out(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
     """Submit the parts, wait for them, and record an effect. A failing first attempt submits only some parts."""
-    calls = [(effects, number, work_s, part) for part in PARTS]
+    calls = [(effects, number, work_s, Part(index)) for index in PARTS]
     submitter = _client().options(unique_scope=f"chaos:{context.key}")
     if is_failing and context.attempt == 1:
         submitter.submit_many(chaos_part, calls[:3])
@@ -32,7 +41,7 @@ def chaos_fan_out(effects: str, number: int, work_s: float, is_failing: bool, co
 
 
 @handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
-async def chaos_part(effects: str, number: int, work_s: float, part: int, context: Context) -> None:
+async def chaos_part(effects: str, number: int, work_s: float, part: Part, context: Context) -> None:
     """Record an effect under the parent's number. Part 0 ends immediately, so a later attempt finds it finished."""
-    await asyncio.sleep(work_s if part else 0.0)
+    await asyncio.sleep(work_s if part.index else 0.0)
     write_effect(effects, TaskType.PART.value, number, context)

@@ -11,10 +11,10 @@ The builders differ in the form of their input:
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
-from itertools import islice
+from itertools import islice, tee
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
@@ -109,13 +109,14 @@ def new_tasks(
 
     Raises `Refused` if several tasks would share a `unique` or `key` option, because only the first would run.
     """
-    remaining, scope = iter(arguments), options.pop("unique_scope", "")
+    name, scope = handler_name(handler), options.pop("unique_scope", "")
+    calls: Iterator[tuple[tuple[Any, ...], dict[str, Any]]] = (_split(name, one) for one in arguments)
+    calls, scoped_calls = (calls, iter(())) if scope == "" else tee(calls)
     tasks: Sequence[NewTask] = [
-        new_task(handler, first, unique_for_s=unique_for_s, **options) for first in islice(remaining, 1)
+        call_task(handler, *first, unique_for_s=unique_for_s, **options) for first in islice(calls, 1)
     ]
     if tasks:
-        name = tasks[0].handler
-        encoded = [tasks[0].arguments, *(_encode(name, *_split(name, one)) for one in remaining)]
+        encoded = [tasks[0].arguments, *(_encode(name, *call) for call in calls)]
         tasks = SimilarTasks(tasks[0], encoded, [tasks[0].key] * len(encoded))
     if len(tasks) > 1 and (tasks[0].unique or tasks[0].key):
         option = "unique" if tasks[0].unique else "key"
@@ -125,7 +126,7 @@ def new_tasks(
         )
     if scope != "":
         batch = ScopedBatch()
-        return [batch.add(task, scope) for task in tasks]
+        return [batch.add(task, scope, *call) for task, call in zip(tasks, scoped_calls, strict=True)]
     return tasks
 
 
@@ -192,7 +193,7 @@ def call_task(
     task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, module=module, **fields)
     if task.guarantee:
         parse_guarantee(task.guarantee)  # called only to validate it
-    return task if unique_scope == "" else ScopedBatch().add(task, unique_scope)
+    return task if unique_scope == "" else ScopedBatch().add(task, unique_scope, args, kwargs)
 
 
 def _split(name: str, arguments: Arguments) -> tuple[tuple[Any, ...], dict[str, Any]]:

@@ -9,6 +9,7 @@ A parent's attempts may run on different releases, so the derivation must never 
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from hashlib import blake2b
 
@@ -16,6 +17,7 @@ import msgpack
 
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, NewTask
+from quorate.executor.encoding.canonical import canonical_arguments, sort_key
 from quorate.executor.encoding.time_zones import split_zones
 
 DIGEST_BYTES = 16  # a collision would drop a task
@@ -27,8 +29,13 @@ class ScopedBatch:
     def __init__(self) -> None:
         self._occurrences: Counter[str] = Counter()
 
-    def add(self, task: NewTask, scope: object) -> NewTask:
-        """Return the task with its idempotency key in `scope`, or unchanged if the scope is "". Raises `Refused`."""
+    def add(
+        self, task: NewTask, scope: object, args: Sequence[object] = (), kwargs: Mapping[str, object] | None = None
+    ) -> NewTask:
+        """Return the task with its idempotency key in `scope`, or unchanged if the scope is "". Raises `Refused`.
+
+        `args` and `kwargs` are the task's arguments before encoding. They are needed only if they contain a model.
+        """
         if not isinstance(scope, str):
             raise Refused(f"unique_scope={scope!r:.50}: expected text")
         if not scope:
@@ -45,18 +52,20 @@ class ScopedBatch:
                 "unique_scope cannot be combined with unique_for_s=0, because finished tasks would run again: use a "
                 "window that lasts until the last repetition"
             )
-        digest = _digest(scope, task)
+        digest = _digest(scope, task, args, kwargs or {})
         self._occurrences[digest] += 1
         return replace(task, unique=f"scope:{digest}:{self._occurrences[digest]}")
 
 
-def _digest(scope: str, task: NewTask) -> str:
-    data, zones = split_zones(task.arguments)
+def _digest(scope: str, task: NewTask, args: Sequence[object], kwargs: Mapping[str, object]) -> str:
+    data, prefix = split_zones(task.arguments)
+    if prefix:
+        data, prefix = split_zones(canonical_arguments(task.arguments, args, kwargs))
     arguments = msgpack.unpackb(data, strict_map_key=False, object_pairs_hook=_sorted_map)
-    call = scope.encode(errors="surrogatepass"), task.handler, arguments, zones
+    call = scope.encode(errors="surrogatepass"), task.handler, arguments, prefix
     return blake2b(msgpack.packb(call), digest_size=DIGEST_BYTES).hexdigest()
 
 
 def _sorted_map(pairs: list[tuple[int | str, object]]) -> dict[int | str, object]:
     """Sort a map by key. A dict that was built from a set has a different order in each process."""
-    return dict(sorted(pairs, key=lambda pair: (isinstance(pair[0], str), pair[0])))
+    return dict(sorted(pairs, key=lambda pair: sort_key(pair[0])))

@@ -12,4 +12,4 @@ def bindings_end_with_their_task() -> None:
 
 def equal_calls_are_not_numbered() -> None:
     add = ScopedBatch.add
-    ScopedBatch.add = lambda self, task, scope: add(ScopedBatch(), task, scope)  # type: ignore[method-assign]
+    ScopedBatch.add = lambda self, *call: add(ScopedBatch(), *call)  # type: ignore[method-assign]

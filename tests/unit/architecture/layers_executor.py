@@ -20,8 +20,10 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/text/text_files.py",
         "executor/waiting.py",
     ),
+    ("executor/encoding/time_zones.py",),
+    ("executor/encoding/set_order.py",),
     ("executor/encoding/plain_values.py",),
-    ("executor/stats.py", "executor/encoding/time_zones.py", "executor/typed_values/"),
+    ("executor/stats.py", "executor/typed_values/"),
     # Arguments as bytes, retries, checks of effects, decisions with their reasons.
     (
         "executor/system/gauges.py",
@@ -32,7 +34,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/text/log_lines.py",
     ),
     # Declarations of handlers, and where they come from.
-    ("executor/handlers/",),
+    ("executor/handlers/", "executor/encoding/canonical.py"),
     ("executor/languages/", "executor/plugins/", "executor/submission.py"),
     # Scheduling, as pure decisions: how much may run, what it costs, what waits, who runs it, what is sent next.
     ("executor/capacity/",),
