@@ -183,4 +183,13 @@ class OwnerCommands:
             runners=runners,
             asked=self._outcomes.finished_checks,
             adaptive_limits={name: limit for name, usage in usages.items() if (limit := usage.adaptive_limit)},
+            running_s=self._running_s(),
         )
+
+    def _running_s(self) -> dict[str, float]:
+        now, totals = time.monotonic(), dict[str, float]()
+        for runner in self._supervisor.runners.values():
+            for number, started_s in runner.running():
+                if (task := self._scheduler.task(number)) is not None:
+                    totals[task.handler] = totals.get(task.handler, 0.0) + max(0.0, now - started_s)
+        return totals

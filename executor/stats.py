@@ -205,6 +205,7 @@ class ExecutorStatistics:
         runners: The status of each runner.
         asked: Number of calls of checks, which the other counts exclude.
         adaptive_limits: By handler, the executor's own limits that hold tasks back.
+        running_s: By handler, the sum of the seconds for which its running tasks have been running.
     """
 
     lanes: Mapping[Lane, LaneStatistics]
@@ -216,3 +217,4 @@ class ExecutorStatistics:
     runners: tuple[RunnerStatistics, ...] = ()
     asked: int = 0
     adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)
+    running_s: Mapping[str, float] = field(default_factory=dict)

@@ -14,6 +14,7 @@ from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
 from quorate.cluster.node.limits.drains import drained_nodes
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.load.backlog_counts import LaneLoad
+from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, encode_news
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.queues.backlog import Backlog
@@ -23,7 +24,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import ProgressView
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService
-from quorate.executor import Executor, ExecutorError
+from quorate.executor import Executor, ExecutorError, ExecutorStatistics
 
 STATUS_EVERY_S = 1.0
 
@@ -103,6 +104,7 @@ class Housekeeping:
             },
             modules={name: one.module for name, one in self._executor.handlers.items() if one.module},
             run_s={name: one.mean_wall_s for name, one in statistics.handlers.items() if one.mean_wall_s},
+            runs=_run_totals(statistics),
             running=running,
             max_running={name: limit for name in running if (limit := handlers[name].max_running)},
             adaptive_limits=statistics.adaptive_limits,
@@ -118,3 +120,8 @@ class Housekeeping:
                 for one in self._reports.newest(PROGRESS_MAX)
             },
         )
+
+
+def _run_totals(statistics: ExecutorStatistics) -> dict[str, RunTotals]:
+    finished, ages = {name: one.count for name, one in statistics.handlers.items()}, statistics.running_s
+    return {name: RunTotals(finished.get(name, 0), round(ages.get(name, 0.0), 3)) for name in {**finished, **ages}}

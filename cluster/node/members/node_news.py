@@ -13,6 +13,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
+from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.values.log.queues import IndexSummary, LimitedCount, QueueCount
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.cluster.values.task import ProgressView
@@ -45,6 +46,7 @@ class NodeNews:
         parameters: The parameter list of each handler, where known.
         modules: The module that defines each handler.
         run_s: The mean run time of each handler, where measured.
+        runs: The finished runs and the age of the running tasks, for the handlers in `run_s` or `running`.
         running: The number of running tasks of each handler that has any.
         max_running: The declared concurrency limits of the handlers in `running`.
         adaptive_limits: The executor's own concurrency limits that hold tasks back, by handler.
@@ -67,6 +69,7 @@ class NodeNews:
     parameters: Mapping[str, str] = field(default_factory=dict)
     modules: Mapping[str, str] = field(default_factory=dict)
     run_s: Mapping[str, float] = field(default_factory=dict)
+    runs: Mapping[str, RunTotals] = field(default_factory=dict)
     running: Mapping[str, int] = field(default_factory=dict)
     max_running: Mapping[str, int] = field(default_factory=dict)
     adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)
@@ -97,6 +100,7 @@ def encode_news(news: NodeNews) -> bytes:
         "parameters": _bounded_texts(news.parameters),
         "modules": _bounded_texts(news.modules),
         "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
+        "runs": dict(list(news.runs.items())[:HANDLERS_MAX]),
         "running": dict(list(news.running.items())[:HANDLERS_MAX]),
         "max_running": dict(list(news.max_running.items())[:HANDLERS_MAX]),
         "adaptive_limits": dict(list(news.adaptive_limits.items())[:HANDLERS_MAX]),
@@ -180,6 +184,7 @@ def decode_news(status: bytes) -> NodeNews:
             parameters={str(name): str(text) for name, text in data.get("parameters", {}).items()},
             modules={str(name): str(text) for name, text in data.get("modules", {}).items()},
             run_s={str(name): float(run_s) for name, run_s in data.get("run_s", {}).items()},
+            runs={str(name): RunTotals(int(n), float(age_s)) for name, (n, age_s) in data.get("runs", {}).items()},
             running={str(name): int(count) for name, count in data.get("running", {}).items()},
             max_running={str(name): int(count) for name, count in data.get("max_running", {}).items()},
             adaptive_limits={

@@ -22,7 +22,8 @@ from typing import NamedTuple
 
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_table import LimitsState
-from quorate.cluster.node.load.backlog_counts import UNKNOWN_S, ClusterBacklog, add_counts
+from quorate.cluster.node.load.backlog_counts import ClusterBacklog, add_counts
+from quorate.cluster.node.load.work_left import work_left_s
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.cluster.values.log.queues import PAUSED_TENANT, QueueCount
 from quorate.cluster.values.views import QueuesView, QueueView
@@ -93,7 +94,7 @@ class QueueCounter:
         not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
         waiting = total.waiting + not_started
         reason, detail, limit = self._reason(total, kinds, running) if handler and total.waiting else _Reason()
-        runnable = running if reason == "paused" else running + waiting
+        reports = [(node.run_s.get(handler, 0.0), node.runs.get(handler)) for node in self._nodes]
         return QueueView(
             handler=handler or OTHERS,
             waiting=waiting,
@@ -103,7 +104,7 @@ class QueueCounter:
             reason=reason,
             detail=detail,
             limit=limit,
-            work_s=runnable * (self._backlog.run_s.get(handler) or UNKNOWN_S),
+            work_s=work_left_s(0 if reason == "paused" else waiting, running, reports),
         )
 
     def _reason(self, total: QueueCount, kinds: Sequence[QueueCount], running: int) -> _Reason:

@@ -94,3 +94,9 @@ def together_until(folder: str, gate: str) -> None:
 @handler(max_running=4)  # keeps a flood waiting, instead of starting 64 processes on each node
 def fetch(page: int) -> None:
     time.sleep(0.2)
+
+
+@handler
+def ages(gate: str) -> None:
+    """Only one test uses this handler, so no run of it has been measured."""
+    turns_out_long(gate)

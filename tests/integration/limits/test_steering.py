@@ -427,6 +427,16 @@ def range_of(count: int) -> list[tuple[int]]:
     return [(number,) for number in range(count)]
 
 
+def test_the_work_left_grows_while_tasks_run(steered: Steered, tmp_path: Path) -> None:
+    def work_s() -> float:
+        return sum(one.work_s for one in steered.client.queues().queues if one.handler == "ages")
+
+    tasks = steered.client.submit_many("ages", [(str(tmp_path / "gate"),)] * 2)
+    until(lambda: work_s() > 4, "the estimate is more than twice that of tasks that have just started")
+    (tmp_path / "gate").touch()
+    tasks.wait(WITHIN_S)
+
+
 def test_explain_names_the_long_task_that_blocks_a_queue(steered: Steered, tmp_path: Path) -> None:
     """No run has ended, so only the node that runs one knows its lane."""
     gate = tmp_path / "gate"

@@ -42,7 +42,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
         "suspects task_life task_store terms timers"
     ),
     "limits": "drains fair_shares legacy_limits limit_commands limits_table operator_rules renames totals",
-    "load": "backlog_counts run_history",
+    "load": "backlog_counts run_history work_left",
     "members": "cluster_version handler_directory node_news votes",
     "monitoring": "activity diagnosis health",
     "ordering": "burst_closing bursts key_list order_upkeep task_order",

@@ -12,6 +12,7 @@ from quorate import Refused, RetryLater, TaskState, WaitTimeout, handler
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, LaneLoad, NodeLoad
+from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.queues.local_tasks import named_partition, partition_name
 from quorate.cluster.node.queues.queue_counts import QueueCounter
@@ -74,6 +75,25 @@ def test_the_work_of_a_queue_leaves_out_its_paused_tasks() -> None:
     assert queue(owner).work_s == 20
     assert queue(owner, paused=Subject(Kind.HANDLER, "mail")).work_s == 6
     assert queue(node(0, 7, handlers=())).work_s == 7, "workers must scale up from zero"
+
+
+def test_before_the_first_run_ends_a_task_counts_as_one_second_or_the_age_of_the_running_ones() -> None:
+    def work_s(age_s: float) -> float:
+        # The executor's mean is the age at which it first classed these tasks as long.
+        runs = {"mail": RunTotals(finished=0, running_s=4 * age_s)}
+        return queue(node(0, 36), node(1, running={"mail": 4}, run_s={"mail": 0.2}, runs=runs)).work_s
+
+    assert [work_s(age_s) for age_s in (0.3, 70, 700)] == [40, 40 * 70, 40 * 700]
+
+
+def test_the_work_left_grows_with_the_age_of_running_tasks_but_one_stuck_task_does_not_set_the_mean() -> None:
+    def work_s(finished: int, age_s: float) -> float:
+        runs = {"mail": RunTotals(finished=finished, running_s=age_s)}
+        return queue(node(0, 100, running={"mail": 1}, run_s={"mail": 0.1}, runs=runs)).work_s
+
+    assert work_s(1_000_000, 0.05) == pytest.approx(101 * 0.1)
+    assert work_s(1_000_000, 600) == pytest.approx(600 + 100 * 0.1, rel=0.01)
+    assert work_s(1, 600) == pytest.approx(600 + 100 * 300, rel=0.01)
 
 
 def test_a_due_task_that_runs_from_its_delay_tier_does_not_lower_the_waiting_count() -> None:
