@@ -18,7 +18,8 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from functools import reduce
 
-from quorate.cluster.node.load.backlog_counts import UNKNOWN_S, ClusterBacklog, add_counts
+from quorate.cluster.node.load.backlog_counts import ClusterBacklog, add_counts
+from quorate.cluster.node.load.work_left import work_left_s
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.cluster.values.log.queues import QueueCount
 from quorate.cluster.values.log.reasons import FAULTS, Cause, Reason, deciding
@@ -67,7 +68,8 @@ class QueueCounter:
         not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
         waiting = total.waiting + not_started
         reason = self._reason(handler, total.waiting, total.since_ms) if waiting else None
-        runnable = running if reason and reason.cause.queue_code == "paused" else running + waiting
+        is_paused = reason is not None and reason.cause.queue_code == "paused"
+        reports = [(node.run_s.get(handler, 0.0), node.runs.get(handler)) for node in self._nodes]
         return QueueView(
             handler=handler or OTHERS,
             waiting=waiting,
@@ -77,7 +79,7 @@ class QueueCounter:
             reason=reason.cause.queue_code if reason else "",
             detail=reason.text if reason else "",
             limit=reason.limit if reason else "",
-            work_s=runnable * (self._backlog.run_s.get(handler) or UNKNOWN_S),
+            work_s=work_left_s(0 if is_paused else waiting, running, reports),
         )
 
     def _reason(self, handler: str, indexed: int, since_ms: int) -> Reason | None:
