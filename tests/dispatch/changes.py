@@ -18,6 +18,7 @@ EVICT_S = 0.3  # partitions move sooner than claims do
 RESTART_S = (0.2, 1.0, 3.0)
 NOTICE_S = 1.0
 DRAIN_S = 1.5
+TROUBLE_S = 6.0
 ELECTION_S, BROKER_DOWN_S = (0.3, 3.0), (1.0, 8.0)  # ranges
 DAY_MS = 86_400_000
 CLOCK_STEPS_MS = (700, 70_000, 400 * DAY_MS)
@@ -42,6 +43,19 @@ class Changes:
         busy = [each for each in node.workers.supervisor.runners.values() if each.running()]
         if busy and node.is_alive:
             self._world.chance.choice(busy).kill_as_crash()
+
+    def break_workers(self, node: Node) -> None:
+        """End a node's idle workers, and make new ones fail for a while, as a failing start hook does."""
+        if node.is_alive and node.workers.handlers:
+            node.workers.are_failing = True
+            self._world.after(TROUBLE_S, partial(setattr, node.workers, "are_failing", False))
+            for worker in node.workers.supervisor.runners.values():
+                if worker.is_idle:
+                    worker.kill_as_crash()
+
+    def fill_memory(self, node: Node) -> None:
+        node.workers.is_short_of_memory = True
+        self._world.after(TROUBLE_S, partial(setattr, node.workers, "is_short_of_memory", False))
 
     def outage(self, _: Node) -> None:
         """Make every call of PLAIN fail for a while."""

@@ -73,7 +73,7 @@ class Invariants:
         self.submitted: dict[int, float] = {}  # when the submits of ordered tasks began
         self.acknowledged: dict[int, float] = {}
         self.checks: Counter[str] = Counter()
-        self._limits = LimitChecker(world)
+        self.limits = LimitChecker(world)
         self.has_faults = not world.scenario.is_connected
 
     def must_fail(self, key: int) -> bool:
@@ -106,6 +106,14 @@ class Invariants:
             if task.key in node.life._store.cancelling:
                 raise Violation(f"cancelled task offered: key {task.key} on {node.name}")
 
+    def offered(self, node: Node, tasks: Sequence[Task]) -> None:
+        """Check the tasks that are passed to the executor against the pauses and purges of this moment."""
+        rules = self._world.rules
+        for task in tasks if self._world.scenario.is_connected else ():
+            tenant = node.flow.origin(task.key).queue.tenant
+            if tenant in rules.paused_tenants or tenant in rules.purged_tenants:
+                raise Violation(f"stopped tenant offered: key {task.key} of {tenant}")
+
     def _check_tenant(self, record: Record) -> None:
         rules, key = self._world.rules, record.task.key
         tenant = self._world.submits[key].tenant
@@ -117,6 +125,7 @@ class Invariants:
         """Check one call of a handler."""
         world, declared = self._world, self._world.handlers[tasks[0].handler]
         self.checks["calls"] += 1
+        world.progress.called(node, declared.name)
         self.checks["batches"] += len(tasks) > 1
         if self.checks["calls"] > world.scenario.calls_max or world.now > world.scenario.called_by_s:
             raise Violation(f"too slow: call {self.checks['calls']} has {len(tasks)} tasks of {declared.name}")
@@ -168,7 +177,7 @@ class Invariants:
             running = [world.submits[other] for each in world.living() for other in each.workers.running]
             if sum(one.handler == LIMITED and one.tenant == submit.tenant for one in running) > TENANT_LIMIT:
                 raise Violation(f"tenant limit exceeded: key {key}")
-        if exceeded := self._limits.violation(node, key):
+        if exceeded := self.limits.violation(node, key):
             raise Violation(exceeded)
         if submit.order:
             self._check_order(key, submit.order)

@@ -63,6 +63,10 @@ class LimitPausing:
             if (pause.limit, pause.tenant) == (limit, tenant):
                 pause.until_s = min(pause.until_s, world.now)
 
+    def is_paused(self, limit: Limit, tenant: str) -> bool:
+        now = self._world.now
+        return any(each.limit == limit and each.tenant in ("", tenant) and now < each.until_s for each in self._pauses)
+
     def dispatched(self, node: Node, key: int) -> None:
         self._dispatched_s[node, key] = self._world.now
 

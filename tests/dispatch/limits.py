@@ -34,7 +34,8 @@ class LimitChecker:
 
     def __init__(self, world: World) -> None:
         self._world = world
-        self._starts: list[Start] = []
+        self.starts: list[Start] = []
+        self._by_tenant: dict[str, list[Start]] = {}
         self._latest: dict[tuple[int, Node], Start] = {}
 
     def violation(self, node: Node, key: int) -> str:
@@ -44,27 +45,31 @@ class LimitChecker:
         if key > len(world.submits):  # a debounced task has the tenant of its last submit
             task = task._replace(tenant=node.flow.origin(key).queue.tenant)
         start = self._latest[key, node] = Start(world.now, node.name, task)
-        self._starts.append(start)
+        self.starts.append(start)
+        self._by_tenant.setdefault(task.tenant, []).append(start)
         running = [self._latest[run.key, run.node] for run in world.invariants.runs]
-        for limit in self._limits(start.task):
-            recent = (each for each in self._starts if each.at_s > world.now - limit.period_s)
+        for limit in self.limits_of(start.task):
+            starts = self._by_tenant[task.tenant] if limit.scope == "tenant" else self.starts
+            recent = (each for each in starts if each.at_s > world.now - limit.period_s)
             counted = [each.task for each in (recent if limit.per else running) if self._shares(limit, start, each)]
-            sizes = world.rules.limit_sizes
-            name, tenant = f"limit:{limit.name}", start.task.tenant
-            size = max(limit.size, sizes.get((name, ""), 0), sizes.get((name, tenant), 0))
+            size = self.size(limit, start.task.tenant)
             used = sum(min(task.cost, limit.size) if limit.weighted else 1 for task in counted)
             world.invariants.checks["limit reached"] += used == size
             if used > size:
                 return f"limit exceeded: key {key} makes it {used} of {limit.describe(size)}"
-        return world.operator.pausing.violation(node, key, task.tenant, self._limits(task))
+        return world.operator.pausing.violation(node, key, task.tenant, self.limits_of(task))
 
-    def _limits(self, task: Submit) -> list[Limit]:
+    def size(self, limit: Limit, tenant: str) -> int:
+        sizes, name = self._world.rules.limit_sizes, f"limit:{limit.name}"
+        return max(limit.size, sizes.get((name, ""), 0), sizes.get((name, tenant), 0))
+
+    def limits_of(self, task: Submit) -> list[Limit]:
         declared = self._world.handlers[PLAIN if task.handler == RENAMED else task.handler].limits
         return [limit for limit in declared if task.tenant or limit.scope != "tenant"]
 
     def _shares(self, limit: Limit, start: Start, other: Start) -> bool:
         is_same = {"cluster": True, "node": other.node == start.node, "tenant": other.task.tenant == start.task.tenant}
-        return is_same[limit.scope] and limit in self._limits(other.task)
+        return is_same[limit.scope] and limit in self.limits_of(other.task)
 
 
 def sharing(seed: int) -> Scenario:

@@ -31,6 +31,7 @@ from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
 from tests.dispatch.limit_mutants import LIMIT_MUTANTS
 from tests.dispatch.limit_pausing import PAUSING_MUTANTS
 from tests.dispatch.mutant import Mutant
+from tests.dispatch.progress_mutants import PROGRESS_MUTANTS
 from tests.dispatch.scenario import Scenario
 
 _visit, _events, _take, _checkpoint = Sweep.visit, RecordClassifier.events, Index.take, Partition._checkpoint
@@ -179,4 +180,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         (InFlight, "bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
 }
-MUTANTS |= DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS
+MUTANTS |= PROGRESS_MUTANTS | DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS

@@ -57,6 +57,12 @@ class Operator:
         subject = f"limit:{limit.name}", world.chance.choice(("", "a")) * (limit.scope == "tenant")
         world.rules = replace(world.rules, limit_sizes={**world.rules.limit_sizes, subject: 2 * limit.size})
 
+    def lift_limits(self, _: Node) -> None:
+        """Raise every named limit so far that a run need not last for an hour or a day."""
+        declared = {limit for handler in self._world.handlers.values() for limit in handler.limits}
+        sizes = {(f"limit:{limit.name}", ""): 10**6 for limit in declared}
+        self._world.rules = replace(self._world.rules, limit_sizes=sizes)
+
     def pause_limit(self, _: Node) -> None:
         self.pausing.pause()
 

@@ -14,6 +14,7 @@ from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
+from tests.dispatch.quotas import crowded, quotas
 from tests.dispatch.scenario import (
     CLUSTER_FAULTS,
     FAULTS,
@@ -50,7 +51,9 @@ HANDLER_OPTIONS: dict[str, Draw] = {
     "max_rate": _one_of(20.0, 200.0),
     "recycle_after": _one_of(1, 10),
     "retry": _one_of(None, Retry(max_attempts=2), Retry(on={"TaskDied": Retry(max_attempts=9)})),
-    "check": _one_of(CheckTerms(settle_s=0.2), CheckTerms(when=CheckWhen.ALWAYS, is_fencing=True)),
+    "check": _one_of(
+        CheckTerms(settle_s=0.2), CheckTerms(settle_s=5.0), CheckTerms(when=CheckWhen.ALWAYS, is_fencing=True)
+    ),
     "finishes_when_cancelled": _one_of(True),
     "batch": lambda chance: Batch(size=chance.choice((4, 16)), wait_s=chance.choice((0.0, 0.05, 0.5))),
     "has_own_workers": _one_of(True),
@@ -72,7 +75,7 @@ TASK_OPTIONS: dict[str, Draw] = {
     "tenant": _one_of(HELD_TENANT, PURGED_TENANT),
 }
 ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage", "raise_limit", "pause_tenant", "purge_tenant")
-ACTIONS += ("step_clock", "pause_limit")
+ACTIONS += ("step_clock", "pause_limit", "break_workers", "fill_memory")
 # The task options that `Submit` has under another name, or that `scenario.draw` already varies.
 ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "unique": "records"}
 ALSO_DRAWN |= dict.fromkeys(("debounce_key", "max_delay_s"), "Scenario.edits")
@@ -239,9 +242,9 @@ def poisoned(seed: int) -> Scenario:
 def any_scenario(seed: int) -> Scenario:
     """Return the scenario that the simulation plays for a seed."""
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
-    shapes += recovering, ambushed, bystander, sharing
+    shapes += recovering, ambushed, bystander, sharing, quotas, crowded
     shape = shapes[seed % len(shapes)]
-    return shape(seed) if shape in (poisoned, recovering, bystander) else with_edits(shape(seed))
+    return shape(seed) if shape in (poisoned, recovering, bystander, crowded) else with_edits(shape(seed))
 
 
 def _handler_options(chance: random.Random, handler: str, without: Collection[str] = ()) -> dict[str, Any]:

@@ -60,7 +60,8 @@ class Result:
 @contextmanager
 def simulated(scenario: Scenario, mutant: str | None = None, *, is_traced: bool = False) -> Iterator[World]:
     with ExitStack() as stack:
-        for owner, name, value in (*THRESHOLDS, *(MUTANTS[mutant].changes if mutant else ())):
+        thresholds = () if scenario.has_real_thresholds else THRESHOLDS
+        for owner, name, value in (*thresholds, *(MUTANTS[mutant].changes if mutant else ())):
             stack.enter_context(patch.object(owner, name, value))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.CRITICAL)

@@ -94,6 +94,7 @@ class Scenario:
 
     `handlers` has the options that differ from `declarations`. The executor returns the share `returns` of its tasks
     unstarted. `calls_max` bounds the calls of all handlers, and `called_by_s` the time of the last one.
+    A scenario with thousands of tasks `has_real_thresholds`, instead of the low ones in `run.py`.
     """
 
     seed: int
@@ -119,6 +120,7 @@ class Scenario:
     returns: float = 0.04
     calls_max: float = float("inf")
     called_by_s: float = float("inf")
+    has_real_thresholds: bool = False
 
     def declarations(self) -> dict[str, Handler]:
         """Return the handlers. By default they are long, so that they compete for exactly `slots` slots."""

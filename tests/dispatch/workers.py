@@ -34,7 +34,7 @@ TURN_S = 0.0002
 START_S = 0.005
 OUTAGE_CALL_S = 0.002
 ERROR = Outcome(0, 0, Status.FAILED, error="ValueError: simulated", fault=Fault(("builtins.ValueError",)))
-GAUGES = SimpleNamespace(memory=lambda _: MemoryUse(0, 1 << 40), cpu_pressure=lambda: 0.0)
+MEMORY_BYTES = 1 << 40
 
 
 def replace_the_machine(stack: ExitStack, clock: Any) -> None:
@@ -43,7 +43,7 @@ def replace_the_machine(stack: ExitStack, clock: Any) -> None:
         (owner_thread, "time", clock),
         (owner_commands, "time", clock),
         (owner_thread, "RunnerSupervisor", lambda *_: Supervisor()),
-        (owner_thread, "Gauges", lambda **_: GAUGES),
+        (owner_thread, "Gauges", lambda **_: None),
         (owner_thread, "parse_message", lambda message: message),
         (gauges, "cores", lambda: 4),
     ):
@@ -67,6 +67,11 @@ class Workers(Executor):
         self.is_remote = node.name in world.scenario.remote
         self.supervisor = self._owner.supervisor
         self.supervisor.workers = self
+        self.is_short_of_memory = self.are_failing = False
+        self._owner._gauges = SimpleNamespace(
+            memory=lambda _: MemoryUse(int(0.9 * MEMORY_BYTES) * self.is_short_of_memory, MEMORY_BYTES),
+            cpu_pressure=lambda: 0.0,
+        )
         self._turn_s = float("inf")
         self._intake._wake = self.turn_soon
         self._intake.open(threading.current_thread())
@@ -82,6 +87,7 @@ class Workers(Executor):
 
     def offer(self, tasks: Sequence[Task]) -> None:
         """Return a few tasks at random, as a real executor does when they cannot start after all."""
+        self.world.invariants.offered(self.node, tasks)
         self.world.step(self.node)
         returned = [task for task in tasks if self.world.chance.random() < self.world.scenario.returns]
         if returned:
@@ -149,7 +155,12 @@ class Worker(Runner):
         self._waiting: deque[dict[int, Task]] = deque()
         self._calls: list[tuple[dict[int, Task], float]] = []
         self._cancelled: set[int] = set()
-        self._world.after(START_S, partial(self._report, WorkerReady(handlers=workers.declared)), self)
+        ready = partial(self._report, WorkerReady(handlers=workers.declared))
+        self._world.after(START_S, self.kill_as_crash if workers.are_failing else ready, self)
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self._calls or self._waiting)
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:
         numbered = dict(enumerate(tasks, first))
@@ -252,6 +263,7 @@ class Worker(Runner):
         world, node, first = self._world, self._workers.node, next(iter(call.values()))
         self._calls.append((call, world.now))
         if checked_handler(first.handler) is not None:
+            world.progress.called(node, first.handler)
             self.check(call, first.key)
             return
         world.trace(f"{node.name} starts {[(task.key, task.attempt, task.lease) for task in call.values()]}")

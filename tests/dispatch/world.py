@@ -34,6 +34,7 @@ from tests.dispatch.kafka import TOPIC, Kafka
 from tests.dispatch.ledger import Ledger
 from tests.dispatch.node import Node
 from tests.dispatch.operator import Operator
+from tests.dispatch.progress import Progress
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, PURGED, TENANT_LIMIT, Change, Scenario, Submit
 from tests.dispatch.sites import SITES, Moment
 
@@ -72,7 +73,7 @@ class World:
         self.nodes: dict[str, Node] = {}
         self.invariants, self.changes, self.operator = Invariants(self), Changes(self), Operator(self)
         self.kafka, self.ledger = Kafka(self), Ledger(self)
-        self.debouncing = Debouncing(self)
+        self.debouncing, self.progress = Debouncing(self), Progress(self)
         executed = self.ledger.machine.executed
         self._order_upkeep = order_upkeep.OrderUpkeep(
             self.ledger.orders, lambda keys: [key in executed for key in keys]
@@ -248,6 +249,7 @@ class World:
     def _lead(self) -> None:
         """Do the periodic work of the leader and of the operator."""
         self.ledger.close_expired()
+        self.progress.look()
         self.operator.look()
         self.debouncing.lead()
         for command in self._order_upkeep.poll(self.now):
@@ -259,6 +261,7 @@ class World:
 
     def _act(self, action: str, node: Node) -> None:
         self.trace(f"{action}: {node.name}")
+        self.progress.acted(action)
         getattr(self.operator if hasattr(self.operator, action) else self.changes, action)(node)
 
     def _left(self) -> object:

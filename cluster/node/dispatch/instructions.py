@@ -240,7 +240,7 @@ class NodeState(Protocol):
         """Return how long the task would wait for its check, if an earlier attempt may have taken effect."""
 
     def waiting_in_flight(self) -> Iterable[Waiting]:
-        """Return the tasks in flight that wait for their check or for their turn as suspects."""
+        """Return the tasks in flight that wait for their check, for a slot after it, or for their turn as suspects."""
 
     def may_use_permits(self) -> bool:
         """Return False while the cluster has nodes that are too old for the permits table."""

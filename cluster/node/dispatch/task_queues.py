@@ -364,11 +364,15 @@ class TaskQueues:
 
     def _waiting_tasks(self, summary: IndexSummary) -> Iterator[Waiting]:
         """Yield the reasons of the tasks that wait outside their queues."""
-        yield from (Waiting(each.handler, EARLIER_TASKS, each.ordered) for each in summary.counts if each.ordered)
+        for each in summary.counts:
+            if each.ordered:
+                reason = self._pauses.reason(QueueId(each.handler, each.kind)) or EARLIER_TASKS
+                yield Waiting(each.handler, reason, each.ordered)
         yield from self._node.waiting_in_flight()
         for record in self._limiting.claimed:
-            if (reason := self._limiting.reason(record.origin.queue)) is not None:
-                yield Waiting(record.origin.queue.handler, reason, 1)
+            queue = record.origin.queue
+            if (awaited := self._limiting.reason(queue) or self._workers.reason(queue)) is not None:
+                yield Waiting(queue.handler, awaited, 1)
 
     def _other_queues(self, summary: IndexSummary) -> list[QueueId]:
         """Return the queues that are on offer, and one for each handler whose tasks may be queued in the executor."""

@@ -64,7 +64,11 @@ class FlowContext:
 
 
 class LiveNodeState:
-    """The node's state as the flow thread sees it. That thread sets `is_drained` and `is_connected`."""
+    """The node's state as the flow thread sees it. That thread sets `is_drained` and `is_connected`.
+
+    Attributes:
+        checked_at: By key, since when each task has waited for a worker slot after its check.
+    """
 
     def __init__(self, context: FlowContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
         self._context, self._handlers, self._terms = context, context.executor.handlers, terms
@@ -72,6 +76,7 @@ class LiveNodeState:
         self.held_bytes: Mapping[str, int] = life.held_bytes
         self.address, self.name = context.settings.listen, context.settings.name
         self.is_drained = self.is_connected = False
+        self.checked_at: dict[int, float] = {}
 
     @property
     def rules(self) -> OperatorRules:
@@ -113,9 +118,13 @@ class LiveNodeState:
         return 0.0
 
     def waiting_in_flight(self) -> list[Waiting]:
-        """Return the tasks in flight that wait for their check or for their turn as suspects."""
+        """Return the tasks in flight that wait for their check, for a slot after it, or for their turn as suspects."""
         tasks = self.in_flight.in_states(*WAITING_STATES)
         counts = Counter((task.record.task.handler, WAITING_STATES[task.state]) for task in tasks)
+        reason = Reason(Cause.BUSY, f"waiting for a free worker on node {self.name}, which has run their check")
+        counts.update(
+            (record.task.handler, reason) for record in filter(None, map(self.in_flight.record, self.checked_at))
+        )
         return [Waiting(handler, reason, count) for (handler, reason), count in counts.items()]
 
     def may_use_permits(self) -> bool:

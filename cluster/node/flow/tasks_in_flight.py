@@ -37,6 +37,7 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
 
 OFFER_TASKS_MAX = 1000
+CHECKED_WAIT_S = 1.0
 
 _log = logging.getLogger(__name__)
 
@@ -209,7 +210,12 @@ class TasksInFlight:
         claimed, returned = self._last_look(claimed, rules)
         runs, also_returned = self._last_look(unclaimed, rules if has_new_rules else None)
         returned += also_returned
-        runs = (claimed if self.is_stopping or not claimed else self._hold_back_checked_tasks(claimed, returned)) + runs
+        checked_at, self.state.checked_at = self.state.checked_at, {}
+        runs = (
+            claimed
+            if self.is_stopping or not claimed
+            else self._hold_back_checked_tasks(claimed, returned, checked_at, now)
+        ) + runs
         while runs and not self.is_stopping:
             try:
                 self._executor.offer(runs[:OFFER_TASKS_MAX])
@@ -254,14 +260,17 @@ class TasksInFlight:
             and rules.is_purged(queue.handler, queue.lane, decode_envelope(record.value).submitted_ms, queue.tenant)
         )
 
-    def _hold_back_checked_tasks(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
+    def _hold_back_checked_tasks(
+        self, runs: Sequence[Task], returned: list[Task], checked_at: Mapping[int, float], now: float
+    ) -> list[Task]:
         """Return the tasks to offer now, without the checked tasks for which no worker slot is free.
 
         A check may run before a retry, or before every attempt. A checked task that had to queue in the executor could
         be returned unstarted, and would need another check each time. It therefore waits in `_pending` for the next
         free slot.
 
-        A checked task that can no longer run here is appended to `returned` instead.
+        It is appended to `returned` instead if it can no longer run here. So is one that has waited for `CHECKED_WAIT_S`
+        since `checked_at`, because another node may be idle, unless that node would have to wait for `settle_s` again.
         """
         capacity = self._executor.capacity()
         ready: list[Task] = []
@@ -274,6 +283,9 @@ class TasksInFlight:
             elif capacity.room(task.handler, task.kind) > 0:
                 capacity.reserve(task.handler, task.kind, 1)
                 ready.append(task)
+            elif not record.terms.settle_s and now - checked_at.get(task.key, now) > CHECKED_WAIT_S:
+                returned.append(task)
             else:
+                self.state.checked_at[task.key] = checked_at.get(task.key, now)
                 self._pending.append(task)
         return ready

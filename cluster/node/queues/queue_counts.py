@@ -29,7 +29,6 @@ OTHERS = "(others)"  # the name for small queues that a node reported only as a 
 # A queue is called busy only when its oldest task has waited this long. The nodes' reports are about a second old, so a
 # task that has waited less may have started already.
 BUSY_AFTER_MS = 3000
-IN_FLIGHT = (Cause.CHECK, Cause.PROBATION)  # the reasons of tasks that have left their queues
 
 
 class QueueCounter:
@@ -67,7 +66,7 @@ class QueueCounter:
         # The reports were made at different moments, so the difference can be negative.
         not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
         waiting = total.waiting + not_started
-        reason = self._reason(handler, total.waiting, total.since_ms) if waiting else None
+        reason = self._reason(total, waiting) if waiting else None
         is_paused = reason is not None and reason.cause.queue_code == "paused"
         reports = [(node.run_s.get(handler, 0.0), node.runs.get(handler)) for node in self._nodes]
         return QueueView(
@@ -82,22 +81,24 @@ class QueueCounter:
             work_s=work_left_s(0 if is_paused else waiting, running, reports),
         )
 
-    def _reason(self, handler: str, indexed: int, since_ms: int) -> Reason | None:
+    def _reason(self, total: QueueCount, waiting: int) -> Reason | None:
         """Return the reason that an operator must act on, or else the one that holds back the most tasks.
 
-        `indexed` tasks are in their queues. A pause is reported only if it holds back all of them.
+        A pause is reported only if it holds back all tasks in the queues.
         """
-        held = self._held[handler]
-        stop = next(iter(deciding(self._stops[handler].values())), None)
+        held = self._held[total.handler]
+        paused = Counter({reason: count for reason, count in held.items() if reason.cause.queue_code == "paused"})
+        if paused and paused.total() >= total.waiting:
+            return _most_common(paused)
+        stop = next(iter(deciding(self._stops[total.handler].values())), None)
         if stop is not None and stop.cause in FAULTS:
             return stop
-        tasks = Counter({reason: count for reason, count in held.items() if reason.cause.queue_code != "paused"})
-        others = indexed - sum(count for reason, count in held.items() if reason.cause not in IN_FLIGHT)
-        if stop is not None and others > 0 and (stop.cause is not Cause.BUSY or self._is_old(since_ms)):
-            # Tasks behind an order key also wait for whatever keeps the first ones from starting.
-            tasks[stop] += others + sum(count for reason, count in held.items() if reason.cause is Cause.ORDER)
-        candidates = tasks or (held if others <= 0 else tasks)
-        return min(candidates, key=lambda each: (-candidates[each], each.cause.value, each.text), default=None)
+        tasks, others = held - paused, waiting - held.total()
+        is_old = 0 < total.since_ms <= self._now_ms - BUSY_AFTER_MS
+        if stop is not None and others > 0 and (is_old or stop.cause is not Cause.BUSY):
+            tasks[stop] += others + total.ordered  # those wait for whatever keeps their predecessors from starting
+        return _most_common(tasks)
 
-    def _is_old(self, since_ms: int) -> bool:
-        return self._now_ms - since_ms >= BUSY_AFTER_MS
+
+def _most_common(tasks: Counter[Reason]) -> Reason | None:
+    return min(tasks, key=lambda each: (-tasks[each], each.cause.value, each.text), default=None)

@@ -37,8 +37,11 @@ class Tally:
         for handler, reason, tasks in counted:
             tasks_by_reason[handler, reason] += tasks
         samples = {_without_tenant(queue): queue for queue in others}
-        for queue in [queue for group in index.queues.values() for queue in group]:
-            if queue != UNREADABLE and (tasks := index.waiting_in(queue)):
+        overflows = Counter[QueueId]()
+        for overflow in index.overflows:
+            overflows[overflow.origin.queue] += overflow.waiting
+        for queue in [*overflows, *(queue for group in index.queues.values() for queue in group)]:
+            if queue != UNREADABLE and (tasks := overflows[queue] or index.waiting_in(queue)):
                 if found := next((each for each in _reasons(self._shared, queue) if each.is_everywhere), None):
                     tasks_by_reason[queue.handler, found] += tasks
                     held[queue.handler, queue.kind] += tasks

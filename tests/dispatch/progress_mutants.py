@@ -1,0 +1,84 @@
+"""Deliberate faults that make tasks wait without a reason, or report a false one."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from quorate.cluster.node.dispatch.borrower import Borrower
+from quorate.cluster.node.dispatch.delivery import Delivery
+from quorate.cluster.node.dispatch.holds import limiting
+from quorate.cluster.node.dispatch.holds.limiting import Limiting
+from quorate.cluster.node.dispatch.holds.pauses import Pauses
+from quorate.cluster.node.dispatch.holds.workers import Workers
+from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.values.formats.envelope import keys_or_zeros
+from quorate.cluster.values.log.reasons import Cause, Reason
+from tests.dispatch import quotas
+from tests.dispatch.mutant import Mutant
+
+_is_useless, _start, _reason_of = Limiting._is_useless, Delivery.start, limiting.reason_of
+
+
+def _nothing(*_: Any, **__: Any) -> None:
+    return None
+
+
+def _keep_every_reservation(self: Limiting, waiter: Any, wall_ms: int) -> bool:
+    return not self.has_tasks(waiter.queue)
+
+
+def _permit_first(self: Delivery, records: Any, now: float, wall_ms: int) -> int:
+    if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
+        return _start(self, records, now, wall_ms)
+    count = self._limiting.request(records.only([0]), now, wall_ms) if keys_or_zeros(records.keys) else 0
+    self.put_back(records, count, now)
+    return count
+
+
+def _report_the_declared_value(account: Any, need: Any, *rest: Any) -> Reason:
+    return _reason_of(account, need._replace(size=need.size + 1), *rest)
+
+
+def _always_busy(*_: Any) -> Reason:
+    return Reason(Cause.BUSY, "waiting for a free worker")
+
+
+IDLE, FALSE, LATE = "idle wait", "false reason", "started late"
+_STALE = Limiting, "_is_useless", _keep_every_reservation
+PROGRESS_MUTANTS = {
+    "a-paused-task-keeps-its-reservation": Mutant(_STALE, IDLE, lambda _: quotas.abandoned_reservation("pause_tenant")),
+    "a-cancelled-task-keeps-its-reservation": Mutant(_STALE, IDLE, lambda _: quotas.abandoned_reservation("cancel")),
+    "an-expired-task-keeps-its-reservation": Mutant(
+        _STALE, IDLE, lambda _: quotas.abandoned_reservation("", expires_s=1.0)
+    ),
+    "the-permit-comes-before-the-ledger-check": Mutant(
+        [(Delivery, "start", _permit_first), _STALE], IDLE, quotas.handed_over
+    ),
+    "an-owner-offers-tenants-at-their-limit": Mutant(
+        (Limiting, "withholds", _nothing), IDLE, lambda _: quotas.crowded(0, 40)
+    ),
+    "a-borrower-forgets-a-queue-that-is-not-offered": Mutant(
+        (Borrower, "keep", _nothing), LATE, quotas.expensive_on_a_worker_node
+    ),
+    "a-settling-task-holds-its-permit": Mutant(
+        [(Delivery, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], LATE, quotas.settling
+    ),
+    "an-unsure-check-holds-the-permit": Mutant((TaskPermits, "give_up", _nothing), LATE, quotas.unsure),
+    "a-checked-task-needs-no-permit": Mutant((TaskPermits, "defer", _nothing), "limit exceeded", quotas.settling),
+    "a-resumed-tenant-is-not-woken": Mutant(
+        (Pauses, "review", lambda *_: iter(())), IDLE, lambda _: quotas.abandoned_reservation("pause_tenant")
+    ),
+    "no-last-look-at-purges": Mutant(
+        (TasksInFlight, "_is_paused_or_purged", _nothing), "stopped tenant offered", quotas.purged_while_settling
+    ),
+    "failing-workers-are-called-busy": Mutant(
+        (Workers, "_describe", _always_busy), FALSE, lambda _: quotas.troubled("break_workers")
+    ),
+    "a-reason-has-the-wrong-limit": Mutant(
+        (limiting, "reason_of", _report_the_declared_value), FALSE, lambda _: quotas.crowded(0, 40)
+    ),
+    "the-executor-gives-no-reason": Mutant(
+        (Workers, "reason", _nothing), "no reason", lambda _: quotas.troubled("break_workers")
+    ),
+}
