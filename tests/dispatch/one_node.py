@@ -120,8 +120,9 @@ class State:
 class OneNode:
     """The owner of one partition. The key of a submitted task is its offset plus one."""
 
-    def __init__(self, *, cache_bytes: int = 1 << 20, inherited: int = 0) -> None:
+    def __init__(self, *, cache_bytes: int = 1 << 20, inherited: int = 0, orders: OrderTable | None = None) -> None:
         self.ledger, self.state, self.log, self.now = Reads(), State(), Partition(), 0.0
+        self.state.orders = self.state.orders if orders is None else orders
         self.queues = TaskQueues(self.ledger, self.state, cache_bytes=cache_bytes, first_loan=1)
         self.queues.handle_log_event(Opened(PARTITION, 0, inherited, None, not inherited), *self.time)
 

@@ -173,8 +173,12 @@ class Index:
             return queue
         return oldest.origin.queue
 
-    def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
+    def take(
+        self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int, origin: RecordOrigin | None = None
+    ) -> RawRecords | None:
         """Take the oldest cached tasks of a queue, all from one partition. Return None if no body is cached.
+
+        `origin` chooses the partition.
 
         A task that may have started on another node must be claimed before it runs. The result reports two such cases:
 
@@ -182,7 +186,7 @@ class Index:
         - `suspect_below`: The partition's previous owner died, and may have been running the tasks below this offset.
         """
         subqueues = self.subqueues_of(queue)
-        ready = [subqueue for subqueue in subqueues if subqueue.cached]
+        ready = [subqueue for subqueue in subqueues if subqueue.cached and origin in (None, subqueue.origin)]
         records = None
         if ready:
             subqueue = min(ready, key=_SINCE_MS)

@@ -16,7 +16,9 @@ A submit adds its key to the order, writes the record to Kafka, and then *confir
 stored negated, as in [7, 8, -9], and its task may not start. `order_confirmation.py` takes over if the submit fails.
 
 A debounced task has several records, and joins its order only when the ledger has chosen one (`ordering/bursts.py`).
-Its newest record waits here until the order is empty, and `poll` then proposes to choose it. The others are dropped.
+`take` starts to close its burst if the order is empty, but for no more tasks than the caller could start. The record
+waits here for the ledger's decision, and is then the first that `take` returns. If the order is not empty, the record
+waits here until it is, and then returns to its queue with its burst still open. Superseded records are dropped.
 
 About once a second, `poll` also reviews all waiting records. It drops those that were superseded, and those whose tasks
 were cancelled or have run elsewhere.
@@ -61,6 +63,7 @@ class _BlockedRecord(NamedTuple):
     value: bytes
     submitted_ms: int
     revision: int  # 0 unless the task is debounced
+    is_open: bool  # whether its burst was open when it was taken
 
 
 class Ordering:
@@ -72,6 +75,7 @@ class Ordering:
 
     Attributes:
         cached_bytes: The total size of the waiting records' values.
+        closing: The bursts that are being closed.
     """
 
     def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
@@ -88,7 +92,10 @@ class Ordering:
         self._disruptions = table.disruptions
         self._confirmation = OrderConfirmation(ledger, table)
         self.scanned = self._confirmation.scanned
-        self._closing = BurstClosing()
+        self.closing = BurstClosing()
+        self._closed: dict[QueueId, Counter[RecordOrigin]] = {}  # how many records were put back once they were closed
+        # By handler, an ordered set of the queues that could not close another burst.
+        self._stalled: dict[str, dict[QueueId, None]] = {}
         self.is_superseded = table.bursts.is_superseded
         self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
         self._next_poll_s = 0.0
@@ -107,19 +114,45 @@ class Ordering:
         records = self._records.get(origin)
         return (len(records), next(iter(records.values())).submitted_ms) if records else (0, 0)
 
-    def take(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
-        """Take tasks like `Index.take`, but only those whose turn it is. The result may be empty."""
-        records = self._index.take(queue, count, bytes_max, now, wall_ms)
-        if records is None or not queue.ordered:
-            return records
-        records = self._hold_back_non_heads(records, now)
-        if records.offsets or (more := self._index.take(queue, LOOKAHEAD, bytes_max, now, wall_ms)) is None:
-            return records
-        # All of the first batch had to wait. Look further ahead, and put back what exceeds `count`.
-        more = self._hold_back_non_heads(more, now)
-        surplus = RecordGroup(queue, more.offsets[count:], more.keys[count:], more.values[count:])
-        self._index.restore(more.origin, surplus, now)
-        return more.only(range(min(count, len(more.offsets))))
+    def closed(self) -> list[tuple[QueueId, int]]:
+        """Return the queues whose next tasks have had their bursts closed, with the number for each partition."""
+        return [(queue, tasks) for queue, origins in self._closed.items() for tasks in origins.values()]
+
+    def take(
+        self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int, *, closable: int | None = None
+    ) -> RawRecords | None:
+        """Take tasks like `Index.take`, but only those whose turn it is. The result may be empty.
+
+        A burst that this starts to close counts toward `count`. `closable` limits their number, by default to `count`
+        minus those of the queue that are being closed already. If that stops the call, the result is None, and the
+        queue appears in `Index.woken` when a closing has ended.
+        """
+        if not queue.ordered:
+            return self._index.take(queue, count, bytes_max, now, wall_ms)
+        closing_max = len(self.closing) + (count - self.closing.by_queue[queue] if closable is None else closable)
+        if (records := self._take_closed(queue, count, bytes_max, now, wall_ms)) is not None:
+            return self._hold_back_non_heads(records, count, closing_max, now)
+        closing = len(self.closing)
+        for size in (count, LOOKAHEAD):  # if all of the first batch must wait, look further ahead
+            if (batch := self._index.take(queue, size, bytes_max, now, wall_ms)) is None:
+                break
+            records = self._hold_back_non_heads(batch, count, closing_max, now)
+            if records is None or records.offsets or len(self.closing) > closing:
+                break
+        return records
+
+    def _take_closed(self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int) -> RawRecords | None:
+        """Take records whose bursts were closed. The index alone could prefer the open ones of another partition."""
+        if (origins := self._closed.get(queue)) is None:
+            return None
+        origin, tasks = next(iter(origins.items()))
+        records = self._index.take(queue, min(count, tasks), bytes_max, now, wall_ms, origin)
+        origins.subtract({origin: tasks if records is None else len(records.offsets)})
+        if not origins[origin]:
+            del origins[origin]
+        if not origins:
+            del self._closed[queue]
+        return records
 
     def remove(self, origin: RecordOrigin, offsets: Iterable[int]) -> dict[int, _BlockedRecord]:
         """Forget those of these records that wait here, and return them by offset. The index is not told."""
@@ -127,8 +160,10 @@ class Ordering:
         removed = {offset: records.pop(offset) for offset in offsets if offset in records}
         if not records:
             self._records.pop(origin, None)
-        for offset, (order, key, value, _, revision) in removed.items():
-            self._closing.discard(order, key, revision)
+        for offset, (order, key, value, _, _, is_open) in removed.items():
+            if is_open:
+                self.closing.release(order, key)
+                self._end_closing(key)
             self.cached_bytes -= len(value)
             self._locations[key].remove((origin, offset))
             if not self._locations[key]:
@@ -155,9 +190,11 @@ class Ordering:
         closes: list[Propose] = []
         if now >= self._next_poll_s and self._locations:
             self._requeue_heads(now)
-            closes += map(Propose, self._closing.commands(self._orders_to_refresh, now))
+            closes += map(Propose, self.closing.commands(now))
             if now >= self._next_review_s:
                 self._drop_finished(now)
+        for queue in [queue for queue in self._closed if not self._index.waiting_in(queue)]:
+            del self._closed[queue]
         return closes + self._confirmation.poll(now)
 
     def _requeue_heads(self, now: float) -> None:
@@ -167,7 +204,11 @@ class Ordering:
         # Find the new heads of the orders whose head has finished, and put their records back in their queues.
         advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
         heads = [self._refresh_head(order) for order in {*advanced, *self._orders_to_refresh}]
-        for origin, records in self._remove_keys(heads).items():
+        for key in filter(self.closing.__contains__, heads):
+            for origin, _ in self._locations[key]:
+                self._closed.setdefault(origin.queue, Counter())[origin] += 1
+        self._end_failed_closings()
+        for origin, records in self._remove_keys([*heads, *self.closing.not_closing(self._orders_to_refresh)]).items():
             self._changed_s = now
             uncached_offsets = [offset for offset, record in records.items() if not record.value]
             self._index.give_back(origin, uncached_offsets)  # their values will be read from Kafka again
@@ -178,6 +219,19 @@ class Ordering:
                 self._index.restore(origin, RecordGroup(origin.queue, *zip(*cached_rows, strict=True)), now)
         # Back off with the time since the last change, and poll less often the more orders there are.
         self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
+
+    def _end_failed_closings(self) -> None:
+        """Give up the closings that the ledger will ignore, because of a newer submit, a cancellation or another task."""
+        rows = self.closing.revisions()
+        for (order, key, revision), is_executed in zip(
+            rows, self._ledger.executed([key for _, key, _ in rows]), strict=True
+        ):
+            if is_executed or self.is_superseded(key, revision) or self._heads.get(order, key) != key:
+                self._end_closing(key)
+
+    def _end_closing(self, key: int) -> None:
+        if key in self.closing:
+            self._index.woken |= self._stalled.pop(self.closing.end(key).handler, {})
 
     def _poll_cost_s(self) -> float:
         """Return the time to add to the poll interval, which grows with the work that a poll takes."""
@@ -193,10 +247,14 @@ class Ordering:
             if superseded := [at for at, one in records.items() if self.is_superseded(one.key, one.revision)]:
                 self._index.complete(origin, list(self.remove(origin, superseded)))
 
-    def _hold_back_non_heads(self, records: RawRecords, now: float) -> RawRecords:
-        """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering."""
-        keys = keys_or_zeros(records.keys)
-        ready_positions, superseded_offsets = [], []
+    def _hold_back_non_heads(self, records: RawRecords, count: int, closing_max: int, now: float) -> RawRecords | None:
+        """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering.
+
+        The records beyond `count` are put back, and so are all from the first burst that exceeds `closing_max`.
+        """
+        origin, keys, closing = records.origin, keys_or_zeros(records.keys), self.closing
+        ready_positions, finished_offsets = list[int](), []
+        closing_before, unread = len(closing), range(0)
         head_and_keys = cache(self._head_and_keys)
         for at, (key, offset, value) in enumerate(zip(keys, records.offsets, records.values, strict=True)):
             try:
@@ -210,26 +268,45 @@ class Ordering:
             # Read the order first. A key is listed only after its revision was chosen.
             (head, keys_of_order), revision = head_and_keys(order), envelope.revision
             is_open = bool(revision) and not self._table.bursts.is_chosen(key, revision)
-            if is_open and self.is_superseded(key, revision):
-                superseded_offsets.append(offset)
+            if is_open and (self.is_superseded(key, revision) or self._ledger.executed([key])[0]):
+                finished_offsets.append(offset)
                 continue
             if head == key and not is_open:
                 ready_positions.append(at)
                 continue
-            self._add(records.origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms, revision))
+            if is_open and not head:
+                is_full = len(closing) >= min(closing_max, closing_before + count - len(ready_positions))
+                if is_full and key not in closing:
+                    unread = range(at, len(keys))
+                    break
+                closing.begin(order, key, revision, origin.queue)
+            self._add(origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms, revision, is_open))
             self._start_watching(order, head)
             if is_open:
-                self._closing.add(order, key, revision)
+                closing.hold(order, key)
                 self.poll_soon(now)
             elif key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
                 self._confirmation.notice((order, key), now)
                 self.poll_soon(now)
-        if superseded_offsets:
-            self._index.complete(records.origin, superseded_offsets)
-        return records.only(ready_positions)
+        if finished_offsets:
+            self._index.complete(origin, finished_offsets)
+        count -= len(closing) - closing_before
+        if positions := [*ready_positions[count:], *unread]:
+            surplus = records.only(positions)
+            self._index.restore(origin, RecordGroup(origin.queue, surplus.offsets, surplus.keys, surplus.values), now)
+        if unread and not ready_positions and len(closing) == closing_before and count:
+            self._stall(origin.queue)
+            return None
+        return records.only(ready_positions[:count])
+
+    def _stall(self, queue: QueueId) -> None:
+        """Let the dispatcher forget a queue until a closing ends. It may have asked for the queue's other variant."""
+        self._index.woken.pop(queue, None)
+        self._stalled.setdefault(queue.handler, {}).update(dict.fromkeys((queue, queue.other_variant())))
 
     def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:
-        if self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes:
+        is_over_budget = self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes
+        if is_over_budget and record.key not in self.closing:
             record = record._replace(value=b"")
         self._records.setdefault(origin, {})[offset] = record
         self._locations.setdefault(record.key, []).append((origin, offset))

@@ -24,6 +24,7 @@ from typing import assert_never
 
 from quorate.cluster.node.dispatch import loan_messages as loans
 from quorate.cluster.node.dispatch.borrower import Borrower
+from quorate.cluster.node.dispatch.burst_turns import BurstTurns
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.filling import Filling
@@ -91,6 +92,7 @@ class TaskQueues:
         self._lender = Lender(self._index, ledger, node, self._filling, self._limiting)  # the loans to other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
+        self._bursts = BurstTurns(self._ordering, self._limiting.account, self._limiting.needs)
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
         # others to the end of their partition so that the committed offset can advance.
         self._sweep = Sweep(self._index, self._ordering, ledger, node, self._lender.is_busy)
@@ -261,6 +263,7 @@ class TaskQueues:
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in (*self._rereads.loans(), *(take.records for take in self._limiting.account.takes())):
             slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
+        self._bursts.serve(slots, self._may_run, self._take_local)
         if self._limiting.waiters:
             self._limiting.serve(partial(self._take_in_turn, slots), now, wall_ms)
         self._wake()
@@ -286,6 +289,9 @@ class TaskQueues:
             self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
+        for peer, ask in self._bursts.due_asks(now):
+            if not self._lender.has_lent(peer, ask.number):
+                self._lend(peer, ask, may_lend=is_connected and not self._node.is_paused(ask.queue), may_wait=False)
         self._filling.poll(now)
         self._limiting.waiters.poll(now, wall_ms)
         for ask in self._borrower.expire(now):
@@ -334,6 +340,8 @@ class TaskQueues:
         return is_below_limit and self._node.can_run(queue) and not self._node.is_paused(queue)
 
     def _may_dispatch(self, queue: QueueId) -> bool:
+        if self._bursts.blocks(queue, self._wall_ms):
+            return False
         if queue.tenant in self._rules.paused_tenants:
             return True  # the answer is used for all tenants of the handler, so `_take` must set this one aside
         return self._bytes_allowed(queue.handler) > 0 and self._may_run(queue) and not self._limiting.is_blocked(queue)
@@ -381,24 +389,26 @@ class TaskQueues:
         # A queue has a twin if only some of its tasks have an expiry time. Take from the twin with the older tasks.
         older_queue = self._index.oldest_variant(queue)
         bytes_max = max(1, min(BATCH_BYTES, self._bytes_allowed(queue.handler)))
-        records = self._ordering.take(older_queue, count, bytes_max, self._now, self._wall_ms)
+        records, closing = self._bursts.take(older_queue, count, bytes_max, self._now, self._wall_ms)
         if records is None:
             return 0
         size = sum(map(len, records.values))
         self._bytes_left -= size
         self._bytes_taken[queue.handler] = self._bytes_taken.get(queue.handler, 0) + size
-        started = self._delivery.start(records, self._now, self._wall_ms)
+        started = closing + self._delivery.start(records, self._now, self._wall_ms)
         if not started and self._index.waiting_in(queue):
             self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
         return started
 
-    def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool) -> None:
+    def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool, may_wait: bool = True) -> None:
         count = min(ask.tasks, LOAN_TASKS_MAX)
         keys: Sequence[int] = ()
         records = self._ordering.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
         if records is not None:
             records, keys, _ = self._delivery.admit(records, is_lending=True)
             self.counters["passed_on"] += len(keys)
+        if may_wait and not keys and self._bursts.postpones(peer, ask, self._now):
+            return
         self._out.append(self._lender.lend(peer, ask, records, keys, self._now))
 
     def _borrow(self, peer: str, loan: loans.Loan) -> None:

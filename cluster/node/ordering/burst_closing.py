@@ -1,47 +1,103 @@
-"""Decides when a dispatcher asks the ledger to close the burst of a debounced task (`bursts.py`).
+"""The open bursts (`bursts.py`) whose records a dispatcher holds back, and those of them that it is closing.
 
-The dispatcher holds back the record of an open burst like any record that waits for its turn. The burst stays open, and
-collects further submits, until the task's order has no unfinished task.
+A burst stays open, and collects further submits, until its order has no unfinished task and a worker is free for it.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from typing import Any
+from dataclasses import dataclass
+from typing import Any, TypeVar
 
 from quorate.cluster.node.ordering.bursts import ROWS_MAX, Revision, close
+from quorate.cluster.values.log.queues import QueueId
 
 REPEAT_S = 0.5  # a command may be lost
 
+Name = TypeVar("Name")
+
+
+@dataclass(slots=True)
+class _Closing:
+    """A burst that is to be closed at `revision`, for a task of `queue`. The command is next proposed at `next_s`."""
+
+    order: int
+    revision: int
+    queue: QueueId
+    next_s: float = 0.0
+
 
 class BurstClosing:
-    """The held records of open bursts. `now` is a time on the monotonic clock."""
+    """`key in closing` is true while a task's burst is being closed. `now` is a time on the monotonic clock.
+
+    Attributes:
+        by_queue: The number of bursts that are being closed, by queue.
+    """
 
     def __init__(self) -> None:
-        # By order, key and revision, when to propose next.
-        self._waiting: dict[int, dict[tuple[int, int], float]] = {}
-        self._copies: Counter[tuple[int, int]] = Counter()  # by key and revision, because Kafka may have duplicates
+        self._held: dict[int, Counter[int]] = {}  # by order and key, the number of held records
+        self._closing: dict[int, _Closing] = {}  # by key
+        self.by_queue: Counter[QueueId] = Counter()
+        self._by_tenant: Counter[tuple[str, str | None]] = Counter()  # by handler and tenant, or None for all
 
-    def add(self, order: int, key: int, revision: int) -> None:
-        self._waiting.setdefault(order, {}).setdefault((key, revision), 0.0)
-        self._copies[key, revision] += 1
+    def __len__(self) -> int:
+        return len(self._closing)
 
-    def discard(self, order: int, key: int, revision: int) -> None:
-        if (copies := self._copies.pop((key, revision), 0)) > 1:
-            self._copies[key, revision] = copies - 1
-        elif (waiting := self._waiting.get(order)) is not None:
-            waiting.pop((key, revision), None)
-            if not waiting:
-                del self._waiting[order]
+    def __contains__(self, key: object) -> bool:
+        return key in self._closing
 
-    def commands(self, idle_orders: Iterable[int], now: float) -> list[list[Any]]:
-        """Return the commands that close the bursts of these orders, at the newest revision that is held here."""
+    def count(self, handler: str, tenant: str | None = None) -> int:
+        """Return how many bursts of a handler, or of one of its tenants, are being closed."""
+        return self._by_tenant[handler, tenant]
+
+    def revisions(self) -> list[Revision]:
+        """Return the bursts that are being closed."""
+        return [(each.order, key, each.revision) for key, each in self._closing.items()]
+
+    def not_closing(self, orders: Iterable[int]) -> list[int]:
+        """Return the keys of these orders' held bursts that are not being closed."""
+        return [key for order in self._held.keys() & orders for key in self._held[order] if key not in self._closing]
+
+    def hold(self, order: int, key: int) -> None:
+        self._held.setdefault(order, Counter())[key] += 1
+
+    def release(self, order: int, key: int) -> None:
+        """Undo one call of `hold`."""
+        _add(self._held[order], key, -1)
+        if not self._held[order]:
+            del self._held[order]
+
+    def begin(self, order: int, key: int, revision: int, queue: QueueId) -> None:
+        """Start to close a burst at a held record, unless it is being closed at a newer one."""
+        if (closing := self._closing.get(key)) is None:
+            self._closing[key] = _Closing(order, revision, queue)
+            self._count(queue, 1)
+        elif revision > closing.revision:
+            closing.revision, closing.next_s = revision, 0.0
+
+    def end(self, key: int) -> QueueId:
+        """Stop closing a burst, and return its queue."""
+        queue = self._closing.pop(key).queue
+        self._count(queue, -1)
+        return queue
+
+    def commands(self, now: float) -> list[list[Any]]:
+        """Return the commands that are due."""
         rows: list[Revision] = []
-        for order in self._waiting.keys() & idle_orders:
-            waiting = self._waiting[order]
-            for key, revision in dict(sorted(waiting)).items():
-                if waiting[key, revision] <= now:
-                    waiting[key, revision] = now + REPEAT_S
-                    rows.append((order, key, revision))
+        for key, closing in self._closing.items():
+            if closing.next_s <= now:
+                closing.next_s = now + REPEAT_S
+                rows.append((closing.order, key, closing.revision))
         return [close(rows[first : first + ROWS_MAX]) for first in range(0, len(rows), ROWS_MAX)]
+
+    def _count(self, queue: QueueId, change: int) -> None:
+        _add(self.by_queue, queue, change)
+        for tenant in (queue.tenant, None):
+            _add(self._by_tenant, (queue.handler, tenant), change)
+
+
+def _add(counts: Counter[Name], name: Name, change: int) -> None:
+    counts[name] += change
+    if not counts[name]:
+        del counts[name]
