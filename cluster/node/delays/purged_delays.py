@@ -2,7 +2,7 @@
 
 A purged task is normally dropped when it is dispatched or swept. In a delay tier, neither happens before it is due. So
 after a purge, the leader reads all tiers once. A task that was running during the purge may enter a tier after that
-pass. It is then cancelled when it is due, or as soon as it is found to block its order key.
+pass. It is then cancelled when it is due, or as soon as it blocks an order key or debounce key.
 """
 
 from __future__ import annotations

@@ -26,17 +26,19 @@ from typing import Any, NamedTuple, Protocol
 
 import msgpack
 
-from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4, LINK_PROTOCOL_0_5
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.packed.packed_map import PackedMap
 from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 
 OPCODE = 73
-ROWS_MAX = 1000  # per command, at 28 bytes or less each
+OPCODE_0_5 = 83  # for `reopen`
+ROWS_MAX = 1000  # per command, at 37 bytes or less each
 BURSTS_MAX = 2_000_000  # no burst is opened while the table has this many
 SUBMIT_KEYS_MAX = 500_000  # per generation
 NUMBER_MAX = 2**63 - 1
 ABANDONED_AFTER_MS = 60_000  # a burst without a confirmed record ends this long after its last join
+_NEEDS_0_5 = 4  # the label of a snapshot piece that follows the four maps
 
 Revision = tuple[int, int, int]  # an order, the key of a burst's task, and a revision
 
@@ -99,6 +101,14 @@ def close(rows: Iterable[Revision], *, is_forced: bool = False) -> list[Any]:
     return [OPCODE, "close", list(map(list, rows)), is_forced]
 
 
+def reopen(rows: Iterable[tuple[int, int, int, int]]) -> list[Any]:
+    """Return the command that restores open bursts. A row is a stored `Revision` and the time of the first join.
+
+    It shuts out the nodes before version 0.5.
+    """
+    return [OPCODE_0_5, "reopen", list(map(list, rows))]
+
+
 def drop(rows: Iterable[Revision]) -> list[Any]:
     """Return the command that removes bursts whose records are lost, unless they have stored another revision."""
     return [OPCODE, "drop", list(map(list, rows))]
@@ -127,7 +137,7 @@ class BurstTable:
 
     name = "bursts"
     version = 1
-    opcodes = (OPCODE,)
+    opcodes = (OPCODE, OPCODE_0_5)
 
     def __init__(self, orders: Orders) -> None:
         self._orders = orders
@@ -137,14 +147,14 @@ class BurstTable:
         # replace the arguments of a newer one. There are two generations, so that old entries are freed in one step.
         self._covered: PackedMap[int] = PackedMap()
         self._covered_before: PackedMap[int] = PackedMap()
-        self.is_unused = True
+        self.is_unused, self._needs_0_5 = True, False
 
     def __len__(self) -> int:
         return len(self._bursts)
 
     @property
     def protocol_min(self) -> int:
-        return 0 if self.is_unused else LINK_PROTOCOL_0_4
+        return 0 if self.is_unused else LINK_PROTOCOL_0_5 if self._needs_0_5 else LINK_PROTOCOL_0_4
 
     @property
     def submit_keys(self) -> int:
@@ -157,6 +167,10 @@ class BurstTable:
 
     def items(self) -> Iterator[tuple[int, Burst]]:
         return ((key, Burst(*fields)) for key, fields in self._bursts.items())
+
+    def has_open(self, order: int) -> bool:
+        """Return whether a burst collects submits for this order. The order does not list its task yet."""
+        return self._open.get(order) is not None
 
     def is_superseded(self, key: int, revision: int) -> bool:
         """Return whether this record will never run. That stays true, so an outdated replica may be asked."""
@@ -187,6 +201,12 @@ class BurstTable:
             case [int(), "forget", list(rows), now_ms] if _are_rows(rows, 1) and _is_number(now_ms):
                 for [key] in rows:
                     self._forget(key, now_ms, context)
+            case [opcode, "reopen", list(rows)] if (
+                opcode == OPCODE_0_5 and _are_rows(rows, 4) and all(all(row[:3]) for row in rows)
+            ):
+                for row in rows:
+                    self._reopen(*row, context=context)
+                self._needs_0_5 = True
             case [int(), "age"]:
                 self._age()
             case _:
@@ -243,6 +263,14 @@ class BurstTable:
             self._end_joining(key, burst)
             self._orders.enqueue(burst.order, key, context)
 
+    def _reopen(self, order: int, key: int, revision: int, opened_ms: int, *, context: Context) -> None:
+        burst = self.get(key) or Burst(order, opened_ms=opened_ms, joined_ms=opened_ms)
+        if not (burst.is_closed or key in context.executed):
+            self._bursts.put(
+                key, burst._replace(issued=max(burst.issued, revision), stored=max(burst.stored, revision))
+            )
+            self._open.put(burst.order, max(key, self._open.get(burst.order) or 0))
+
     def _drop(self, key: int, revision: int, context: Context) -> None:
         if (burst := self.get(key)) is not None and burst.stored == revision:
             self._remove(key, burst)
@@ -281,13 +309,13 @@ class BurstTable:
         """Return the pieces of a snapshot. Each is labeled with the number of its map."""
         parts = [part.freeze() for part in self._maps()]
         labeled = ([number, piece] for number, pieces in enumerate(parts) for piece in pieces)
-        return (bytes(msgpack.packb(piece)) for piece in labeled)
+        return (bytes(msgpack.packb(piece)) for piece in chain(labeled, [[_NEEDS_0_5, b""]] * self._needs_0_5))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         labeled = [msgpack.unpackb(piece) for piece in pieces]
         for number, part in enumerate(self._maps()):
             part.load([piece for label, piece in labeled if label == number])
-        self.is_unused = not version
+        self.is_unused, self._needs_0_5 = not version, any(label == _NEEDS_0_5 for label, _ in labeled)
 
 
 def _is_number(value: object) -> bool:

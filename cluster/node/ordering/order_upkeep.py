@@ -38,9 +38,13 @@ class OrderCursor:
         return orders
 
     def next_blocking_keys(self, are_executed: AreExecuted) -> list[int]:
-        """Return the first unfinished key of each of the next orders, if other keys follow it."""
-        lists = [listed for _, listed in self.next_orders() if len(listed) > 1]
-        return [abs(keys[at]) for keys in lists if (at := keys.first_unfinished(are_executed)) < len(keys) - 1]
+        """Return the first unfinished key of each of the next orders, if another key or an open burst follows it."""
+        blocking = []
+        for order, keys in self.next_orders():
+            followed = len(keys) if self._table.bursts.has_open(order) else len(keys) - 1
+            if followed and (at := keys.first_unfinished(are_executed)) < followed:
+                blocking.append(abs(keys[at]))
+        return blocking
 
 
 class OrderUpkeep:

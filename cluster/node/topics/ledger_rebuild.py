@@ -91,7 +91,7 @@ class LedgerRebuild:
             while batch := list(islice(reserved_keys, KEYS_PER_MARK)):
                 self._ledger.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
             queued -= keys
-        rebuild_bursts(self._kafka, self._prefix, self._ledger, self._orders.bursts)
+        rebuild_bursts(self._kafka, self._prefix, self._ledger, self._orders.bursts, now_ms)
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in keys_by_outcome.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
         return LedgerLoss(now_ms, first_new_key, covering_ranges(queued, RANGES_MAX))

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
-from typing import Any
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.node.dispatch.held import blocked_keys
-from quorate.cluster.node.ordering.bursts import ROWS_MAX, BurstTable, Revision, close, drop
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_5
+from quorate.cluster.node.ordering.burst_rebuild import QueuedRevision, rebuilding_commands, stored_revisions
+from quorate.cluster.node.ordering.bursts import ROWS_MAX, BurstTable, drop
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import decode_delayed
@@ -27,42 +26,38 @@ def drop_lost_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, 
     The result is False if a running task has no record, and the caller must then call again later. Raises
     `Unavailable`, `ConsensusError` or `TimeoutError`.
     """
-    if not (expected := _expected(bursts)):
+    if not (expected := stored_revisions(bursts)):
         return True
     claims = ledger.claims_among([key for _, key, _ in expected])
     claimed = blocked_keys(claims, ledger, own_is_free=False)
-    lost = expected - _queued(kafka, prefix)
+    lost = expected - {record.row for record in _queued(kafka, prefix)}
     claimed |= blocked_keys(ledger.claims_among([key for _, key, _ in lost]), ledger, own_is_free=False)
-    _apply(ledger, drop, [row for row in lost if row[1] not in claimed])
+    rows = [row for row in lost if row[1] not in claimed]
+    for first in range(0, len(rows), ROWS_MAX):
+        ledger.command(drop(rows[first : first + ROWS_MAX]))
     return claimed.isdisjoint(key for _, key, _ in lost)
 
 
-def rebuild_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, bursts: BurstTable) -> None:
-    """Close each queued burst at its newest record, in a new or restored ledger. Raises like `drop_lost_bursts`."""
-    expected, queued = _expected(bursts), _queued(kafka, prefix)
-    _apply(ledger, drop, list(expected - queued))
-    newest = {key: (order, key, revision) for order, key, revision in sorted(queued)}
-    _apply(ledger, partial(close, is_forced=True), list(newest.values()))  # a later burst has a higher key
+def rebuild_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, bursts: BurstTable, now_ms: int) -> None:
+    """Enter the queued bursts in a new or restored ledger. Raises like `drop_lost_bursts`."""
+    # `OtherNodes.before_0_5` would also count the sessions in a restored ledger, whose nodes are gone.
+    protocols, own = ledger.peer_protocols(), ledger.statistics().node
+    may_reopen = all(protocols.get(node, 0) >= LINK_PROTOCOL_0_5 for node in {*protocols, *ledger.members()} - {own})
+    for command in rebuilding_commands(bursts, _queued(kafka, prefix), now_ms, may_reopen=may_reopen):
+        ledger.command(command)
 
 
-def _expected(bursts: BurstTable) -> set[Revision]:
-    return {(burst.order, key, burst.stored) for key, burst in bursts.items() if burst.stored}
-
-
-def _queued(kafka: KafkaAccess | str, prefix: str) -> set[Revision]:
+def _queued(kafka: KafkaAccess | str, prefix: str) -> set[QueuedRevision]:
     """Return the unfinished records of debounced tasks, including delayed ones."""
-    found, tiers, name = set[Revision](), set(delay_topics(prefix)), REVISION.encode()
+    found, tiers, name = set[QueuedRevision](), set(delay_topics(prefix)), REVISION.encode()
     with OpenRecords.of_cluster(kafka, prefix, KAFKA_TIMEOUT_S, delayed=True) as records:
         for topic, messages in records.batches():
             for message in messages:
                 if name in (value := message.value() or b""):
                     with suppress(RecordError):
-                        value = decode_delayed(value).value if topic in tiers else decode_logged(topic, value)[1]
-                        if (envelope := decode_envelope(value)).revision:
-                            found.add((envelope.order, decode_key(message.key()), envelope.revision))
+                        delayed = decode_delayed(value) if topic in tiers else None
+                        task = decode_envelope(delayed.value if delayed else decode_logged(topic, value)[1])
+                        if task.revision:
+                            key, due_ms = decode_key(message.key()), delayed.due_ms if delayed and not task.after else 0
+                            found.add(QueuedRevision(task.order, key, task.revision, task.submitted_ms, due_ms))
     return found
-
-
-def _apply(ledger: KeyService, command: Callable[[Sequence[Revision]], list[Any]], rows: list[Revision]) -> None:
-    for first in range(0, len(rows), ROWS_MAX):
-        ledger.command(command(rows[first : first + ROWS_MAX]))

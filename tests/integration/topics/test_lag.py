@@ -16,11 +16,13 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets, Pointer, encode_checkpoint
+from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import Span
-from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
+from quorate.cluster.values.log.topics import PARTITIONS, delay_topics, tasks_topic
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -73,6 +75,19 @@ def test_tasks_that_the_committed_checkpoint_shows_as_finished_are_not_counted(k
     for pointer, expected in ((Pointer(7, 4, 5, 6), 3), (Pointer(8, 4, 5, 6), 5)):  # the second points to nothing
         commit(kafka, topic, topic, 0, pointer.metadata)
         assert uncompleted_tasks(kafka, topic_prefix, lambda _: False, timeout_s=20.0) == {"mail": expected}
+
+
+def test_delayed_tasks_are_counted_unless_they_are_executed(kafka: str, topic_prefix: str) -> None:
+    tier, *_ = delay_topics(topic_prefix)
+    ensure_topics(kafka, [tier])
+    value = encode_delayed(
+        Delayed(1, "normal", encode_envelope(Envelope(handler="mail", arguments=b"", submitted_ms=1)))
+    )
+    producer = Producer({"bootstrap.servers": kafka})
+    for key in (1, 2, 2):
+        producer.produce(tier, value, encode_key(key), partition=0)
+    assert producer.flush(20) == 0
+    assert uncompleted_tasks(kafka, topic_prefix, lambda key: key == 1, timeout_s=20.0) == {"mail": 1}
 
 
 def test_lag_counts_all_uncommitted_records(kafka: str, topic_prefix: str) -> None:

@@ -196,6 +196,7 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         no_result = client.submit("fails", str(tmp_path), str(tmp_path)).key  # it succeeds and returns None
         client.wait([dead, no_result], WITHIN_S)
         cancelled, delayed = (client.options(delay_s=3600).submit("works", str(effects)).key for _ in range(2))
+        editing = client.options(debounce_key="later", delay_s=3600).submit("works", str(effects)).key
         client.cancel([cancelled])
         until(
             lambda: {no_result, cancelled} <= {run.key for page in client.history() for run in page.runs},
@@ -238,6 +239,7 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
             states = [one.state for one in client.statuses([cancelled, delayed, dead])]
             assert states == [TaskState.CANCELLED, TaskState.DELAYED, TaskState.DEAD]
             assert [one.key for page in client.dead(DeadFilter()) for one in page.tasks] == [dead]
+            assert client.options(debounce_key="later").submit("works", str(effects)).result(WITHIN_S) == editing
             assert "lost with the ledger" in (client.status(1).error or "")  # no task had this key
     finally:
         anew.down()

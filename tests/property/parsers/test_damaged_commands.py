@@ -71,6 +71,7 @@ COMMANDS: dict[str, list[Any]] = {
     "skip in order": [task_order.OPCODE, "skip", 1],
     "join a burst": bursts.join([(6, 11, 500)], 1000),
     "confirm a revision": bursts.confirm([(12, 1, 11)]),
+    "reopen a burst": bursts.reopen([(6, 12, 1, 1000)]),
     "close a burst": bursts.close([(6, 12, 1)]),
     "drop a burst": bursts.drop([(6, 12, 1)]),
     "cancel a burst": bursts.cancel([12]),

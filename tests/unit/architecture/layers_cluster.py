@@ -45,7 +45,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "load": "backlog_counts run_history",
     "members": "cluster_version handler_directory node_news votes",
     "monitoring": "activity diagnosis health",
-    "ordering": "burst_closing bursts key_list order_upkeep task_order",
+    "ordering": "burst_closing burst_rebuild bursts key_list order_upkeep task_order",
     "partitions": "absences balance node_grants partitions_table",
     "queues": "queue_counts queue_messages unfinished_pages",
     "results": "floors result_index",

@@ -7,10 +7,11 @@ from typing import Any
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4, LINK_PROTOCOL_0_5
 from quorate.cluster.node.ordering import bursts
+from quorate.cluster.node.ordering.burst_rebuild import QueuedRevision, rebuilding_commands
 from quorate.cluster.node.ordering.bursts import Joined, age, cancel, close, confirm, drop, join
-from quorate.cluster.node.ordering.order_upkeep import GENERATION_S, BurstUpkeep
+from quorate.cluster.node.ordering.order_upkeep import GENERATION_S, BurstUpkeep, OrderCursor
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.submitting.debounced_store import Command, Debounced, Write, run_steps, store_debounced
 from quorate.cluster.values.refusals import encode_new_task
@@ -99,6 +100,61 @@ def test_the_leader_frees_finished_and_abandoned_bursts_and_old_submit_keys(ledg
             ledger.apply(command)
     assert [key for key, _ in ledger.table.items()] == [waiting]
     assert (ledger.outcome(abandoned), ledger.table.submit_keys) == (Outcome.CANCELLED, 0)
+
+
+def test_a_task_blocks_its_order_once_a_burst_is_open_behind_it(ledger: Ledger) -> None:
+    def blocking() -> list[int]:
+        cursor = OrderCursor(ledger.orders)
+        return [key for _ in range(2) for key in cursor.next_blocking_keys(lambda keys: [False] * len(keys))]
+
+    ledger.apply(close([(ORDER, first := ledger.submit(), 1)]))
+    assert blocking() == []
+    ledger.submit()
+    assert blocking() == [first]
+
+
+def rebuild(ledger: Ledger, records: list[tuple[int, int, int]], *, may_reopen: bool = True) -> None:
+    """Rebuild twice, as two nodes may. A record is a key, a revision and a due time."""
+    queued = [QueuedRevision(ORDER, key, revision, NOW_MS - 5, due_ms) for key, revision, due_ms in records]
+    for command in 2 * rebuilding_commands(ledger.table, queued, NOW_MS, may_reopen=may_reopen):
+        ledger.apply(command)
+
+
+@pytest.mark.parametrize("known", [0, 1, 2, 3])
+def test_a_delayed_task_keeps_merging_however_many_of_its_submits_a_restored_ledger_knows(
+    ledger: Ledger, known: int
+) -> None:
+    [key] = {ledger.submit() for _ in range(known)} or ledger.reserve(1)
+    rebuild(ledger, [(key, 2, NOW_MS - 1), (key, 3, NOW_MS + 1)])
+    copy = Ledger()
+    copy.table.load(list(ledger.table.freeze()), ledger.table.version)
+    assert ledger.table.is_superseded(key, 2)
+    assert ledger.join()[:2] == copy.join()[:2] == (key, 4)
+    assert copy.table.protocol_min == (LINK_PROTOCOL_0_4 if known == 3 else LINK_PROTOCOL_0_5)
+
+
+@pytest.mark.parametrize(
+    ("revisions", "may_reopen"),
+    [
+        pytest.param([(2, 0)], True, id="queued or retrying"),
+        pytest.param([(2, NOW_MS)], True, id="due"),
+        pytest.param([(2, 0), (2, NOW_MS + 1)], True, id="run early"),
+        pytest.param([(1, 0), (2, NOW_MS + 1)], True, id="perhaps closed at an earlier revision"),
+        pytest.param([(2, NOW_MS + 1)], False, id="older nodes remain"),
+    ],
+)
+def test_a_rebuild_closes_a_burst_that_cannot_safely_stay_open(
+    ledger: Ledger, revisions: list[tuple[int, int]], may_reopen: bool
+) -> None:
+    key = ledger.submit()
+    rebuild(ledger, [(key, *each) for each in revisions], may_reopen=may_reopen)
+    assert (ledger.table.is_chosen(key, 2), ledger.table.protocol_min) == (True, LINK_PROTOCOL_0_4)
+
+
+def test_a_rebuild_leaves_only_the_last_burst_of_a_debounce_key_open(ledger: Ledger) -> None:
+    first, second = ledger.submit(), ledger.reserve(1)[0]
+    rebuild(ledger, [(first, 1, NOW_MS + 1), (second, 1, NOW_MS + 1)])
+    assert (list(ledger.orders.keys_of(ORDER)), ledger.join().key) == ([first], second)
 
 
 def test_a_full_table_refuses_only_new_bursts(ledger: Ledger, monkeypatch: pytest.MonkeyPatch) -> None:
