@@ -35,6 +35,7 @@ from quorate.cluster.node.dispatch.holds.limiting import Limiting, envelope_or_n
 from quorate.cluster.node.dispatch.holds.pauses import Pauses
 from quorate.cluster.node.dispatch.holds.tally import Tally, local_reason
 from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX, Availability
+from quorate.cluster.node.dispatch.holds.turns import EARLIER_TASKS, Turns
 from quorate.cluster.node.dispatch.holds.workers import Workers
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import (
@@ -50,7 +51,7 @@ from quorate.cluster.node.dispatch.instructions import (
     Withdraw,
 )
 from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
-from quorate.cluster.node.dispatch.ordering import EARLIER_TASKS, Ordering
+from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
 from quorate.cluster.node.dispatch.review import Review
@@ -102,6 +103,7 @@ class TaskQueues:
         self._lender = Lender(self._index, ledger, node, shared)  # the loans to other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
+        self._turns = Turns(self._ordering, self._limiting.account, self._limiting.needs)
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
         # others to the end of their partition so that the committed offset can advance.
         self._sweep = Sweep(self._index, self._ordering, ledger, node, self._lender.is_busy)
@@ -113,7 +115,7 @@ class TaskQueues:
             self._index, self._held, self._borrower, self._lender, self._limiting, self._sweep, ledger, node
         )
         self._out, self._in_flight, self._workers = self._delivery.out, self._delivery.in_flight, Workers(node)
-        self._holds = *shared, self._in_flight, self._workers
+        self._holds = *shared, self._turns, self._in_flight, self._workers
         self._tally = Tally(self._index, shared, local=(self._in_flight, self._workers))
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()
@@ -158,7 +160,7 @@ class TaskQueues:
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
-        polls = self._held.next_poll_s, self._ordering.next_poll_s, self._lender.next_offer_s
+        polls = self._held.next_poll_s, self._lender.next_offer_s
         due_times = *polls, *(hold.next_poll_s for hold in self._holds)
         return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
@@ -288,6 +290,7 @@ class TaskQueues:
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in (*self._rereads.loans(), *(take.records for take in self._limiting.account.takes())):
             slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
+        self._turns.serve(slots, self._may_run, self._take_local, wall_ms)
         if self._limiting.waiters:
             self._limiting.serve(partial(self._take_in_turn, slots), now, wall_ms)
         self._wake()
@@ -316,6 +319,9 @@ class TaskQueues:
             self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
+        for peer, ask in self._turns.due_asks(now):
+            if not self._lender.has_lent(peer, ask.number):
+                self._lend(peer, ask, may_lend=is_connected and not self._node.is_paused(ask.queue), may_wait=False)
         for hold in self._holds:
             hold.poll(now, wall_ms)
         for ask in self._borrower.expire(now):
@@ -459,16 +465,16 @@ class TaskQueues:
         # A queue has a twin if only some of its tasks have an expiry time. Take from the twin with the older tasks.
         older_queue = self._index.oldest_variant(queue)
         bytes_max = max(1, min(BATCH_BYTES, self._in_flight.bytes_allowed(queue.handler)))
-        records = self._ordering.take(older_queue, count, bytes_max, self._now, self._wall_ms)
+        records, closing = self._turns.take(older_queue, count, bytes_max, self._now, self._wall_ms)
         if records is None:
             return 0
         self._in_flight.took(queue.handler, sum(map(len, records.values)))
-        started = self._delivery.start(records, self._now, self._wall_ms)
+        started = closing + self._delivery.start(records, self._now, self._wall_ms)
         if not started and self._index.waiting_in(queue):
             self._index.woken[queue] = None  # all were finished or held; go on after the other queues have had a turn
         return started
 
-    def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool) -> None:
+    def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool, may_wait: bool = True) -> None:
         count = min(ask.tasks, LOAN_TASKS_MAX)
         keys: Sequence[int] = ()
         records = self._ordering.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
@@ -476,6 +482,8 @@ class TaskQueues:
             records, keys, _ = self._delivery.admit(records, is_lending=True)
             self._delivery.count_suspects(records)
             self.counters["passed_on"] += len(keys)
+        if may_wait and not keys and self._turns.postpones(peer, ask, self._now):
+            return
         self._out.append(self._lender.lend(peer, ask, records, keys, self._now, may_lend=may_lend))
 
     def _borrow(self, peer: str, loan: loans.Loan) -> None:

@@ -4,7 +4,8 @@
     this_node.py  a node that lacks the handler, is drained, has no quorum, or has too much in flight
     filling.py    batches that wait for more tasks
     limiting.py   named limits and per-tenant limits; `claimed_tasks.py` has the tasks that wait for them in flight
+    turns.py      order keys and debounce keys
     workers.py    the executor's slots, limits, memory and failing workers
 
-`../ordering.py` is the hold for order keys and debounce keys. `tally.py` collects the reasons for the node's status.
+`tally.py` collects the reasons for the node's status.
 """
