@@ -1,4 +1,4 @@
-"""Shared fixtures (brokers and topic names), the setup of parallel runs, and the rule that CI skips nothing.
+"""Shared fixtures (brokers and topic names), the isolation and timeouts of tests, and the rule that CI skips nothing.
 
 A test calls `pytest.skip` if the machine lacks something that it needs. With QUORATE_REQUIRE_ALL=1, every skipped test or
 module fails instead. $QUORATE_KAFKA names a running broker to use instead of starting one.
@@ -21,11 +21,12 @@ from hypothesis import HealthCheck, settings
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
-from tests import cpu_shares, shared_broker
+from tests import cpu_shares, shared_broker, waiting
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
 BROKER_FOLDER = pytest.StashKey[Path]()
 CPU_GROUPS = pytest.StashKey[Path]()
+HAS_FAILED = pytest.StashKey[bool]()
 LONG_TIMEOUT_S = 300  # files with shorter timeouts keep their order, so that a folder can share its fixtures
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
@@ -66,6 +67,31 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         timeout_s = marker.args[0] if marker else 0
         longest_s[item.path] = max(longest_s.get(item.path, 0), timeout_s if timeout_s >= LONG_TIMEOUT_S else 0)
     items.sort(key=lambda item: -longest_s[item.path])
+
+
+@pytest.hookimpl(wrapper=True, optionalhook=True)
+def pytest_timeout_set_timer(settings: Any) -> Generator[None, object, object]:
+    is_set = yield
+    waiting.record_timeout(settings.timeout)
+    return is_set
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_call() -> None:
+    waiting.restart_timeout()  # the first test of a file does not pay for starting its cluster
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, None, None]:
+    """After a failure, discard the fixtures that tests share, such as a cluster with leftover tasks or a dead node."""
+    waiting.restart_timeout()
+    is_clean = False
+    try:
+        yield
+        is_clean = not item.stash.get(HAS_FAILED, False)
+    finally:
+        if not is_clean:
+            item.session._setupstate.teardown_exact(item.session)  # pytest has no public call for this
 
 
 @pytest.fixture(scope="session")
@@ -121,8 +147,11 @@ def _fail_if_skipped(report: Report) -> Report:
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    return _fail_if_skipped((yield))
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    report = yield
+    if report.when == "call":  # a fixture that cannot start is not tried again for each test
+        item.stash[HAS_FAILED] = report.failed
+    return _fail_if_skipped(report)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)

@@ -46,7 +46,8 @@ def canonical_arguments(arguments: bytes, args: Sequence[object], kwargs: Mappin
     call, typed, encoded_repairs = _unpack(arguments)
     order = sorted(typed, key=lambda one: (isinstance(one, int), one))  # the encoder lists the keywords first
     repairs = _unpack(encoded_repairs)[0] if encoded_repairs else {}
-    plain, sent = dict(enumerate(call[0])) | call[1], {**dict(enumerate(args)), **kwargs}
+    plain = dict([*enumerate(call[0]), *call[1].items()])
+    sent = dict[int | str, object]([*enumerate(args), *kwargs.items()])
     repairs = {one: _ordered_repair(repairs[one], plain[one], sent.get(one)) for one in order if one in repairs}
     return _pack(_ordered(call, [args, kwargs]), order, _pack(repairs, [], b"") if repairs else b"")
 

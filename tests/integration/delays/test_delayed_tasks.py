@@ -22,7 +22,7 @@ from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 from tests.integration.limits.test_steering import await_limit
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -52,7 +52,7 @@ class ClusterHarness:
 
     def begun(self, *handles: TaskHandle) -> list[float]:
         """Wait for the tasks, check that each ran once, and return their start times."""
-        self.client.wait([handle.key for handle in handles], WITHIN_S)
+        until_finished(self.client, [handle.key for handle in handles], WITHIN_S)
         runs = self.runs()
         assert [len(runs[handle.key]) for handle in handles] == [1] * len(handles)
         return [runs[handle.key][0] for handle in handles]
@@ -163,7 +163,7 @@ def test_an_expired_task_never_starts(harness: ClusterHarness) -> None:
 
 def test_tasks_expire_while_they_wait_for_a_worker(harness: ClusterHarness) -> None:
     tasks = harness.client.submit_many("note", [(str(harness.file), 0.5)] * 200, expires_s=0.3)
-    harness.client.wait(tasks.keys, WITHIN_S)
+    until_finished(harness.client, tasks.keys, WITHIN_S)
     expired = {status.key for status in harness.client.statuses(tasks.keys) if status.state is TaskState.EXPIRED}
     assert len(expired) > 100, "each worker can start only one of them in time"
     assert expired == set(tasks.keys) - harness.runs().keys()
@@ -219,7 +219,7 @@ def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_node
     three_nodes.cluster.kill("node2")
     three_nodes.cluster.start_node("node2")
     # Then
-    three_nodes.client.wait([answer.key for answer in answers], within_s)
+    until_finished(three_nodes.client, [answer.key for answer in answers], within_s)
     runs = three_nodes.runs()
     early = [answer.key for answer, task in zip(answers, tasks, strict=True) if runs[answer.key][0] < task.at_ms / 1000]
     assert early == []

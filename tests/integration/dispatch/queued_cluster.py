@@ -129,7 +129,7 @@ class QueuedCluster:
 
     def await_backlog_of_at_least(self, tasks: int) -> None:
         """Use this after a large submit: the client repeats a slow request, and the backlog counts both records."""
-        until(lambda: self._backlog() >= tasks, f"at least {tasks} tasks remain")
+        until(lambda: self._backlog() >= tasks, f"at least {tasks} tasks remain", progress=self._backlog)
 
     def counted(self, counter: str, *names: str) -> list[int]:
         """Return a counter of each of these nodes, by default of the voters."""

@@ -16,7 +16,7 @@ from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -42,7 +42,7 @@ def log(tmp_path: Path) -> Path:
 
 def run(client: Client, handler: str, log: Path, deeds: Sequence[str]) -> tuple[list[int], list[TaskState]]:
     keys = list(client.submit_many(handler, [(str(log), deed) for deed in deeds]).keys)
-    client.wait(keys, WITHIN_S)
+    until_finished(client, keys, WITHIN_S)
     return keys, [status.state for status in client.statuses(keys)]
 
 
@@ -57,7 +57,7 @@ def runs(log: Path) -> Counter[int]:
 @pytest.mark.parametrize("guarantee", ["at-least-once", "at-most-once"])
 def test_a_backlog_in_all_partitions_forms_full_batches(client: Client, log: Path, guarantee: str) -> None:
     keys = submit_spread(client, "batched_large", [(str(log), "ok")] * 3000, guarantee=guarantee).keys
-    client.wait(keys, WITHIN_S)
+    until_finished(client, keys, WITHIN_S)
     assert [len(call) for call in calls_in(log)] == [500] * 6
     assert runs(log) == dict.fromkeys(keys, 1)
 
@@ -94,7 +94,7 @@ def test_an_outage_does_not_break_up_the_backlog(client: Client, log: Path) -> N
     until(lambda: sum(len(call) == 1 for call in calls_in(log)) >= 15, "the handler is called with single tasks")
     assert sum(len(call) > 1 for call in calls_in(log)) <= 10
     Path(f"{log}.up").touch()
-    client.wait(keys, WITHIN_S)
+    until_finished(client, keys, WITHIN_S)
     assert {one.state for one in client.statuses(keys)} == {TaskState.DONE}
 
 
@@ -125,7 +125,7 @@ def test_a_failed_batch_keeps_the_order_of_each_order_key(client: Client, log: P
         for name, deeds in {"a": ["ok", "raise", "ok"], "b": ["ok"] * 4, "c": ["ok"] * 4}.items()
     ]
     keys = [key for order in orders for key in order]
-    client.wait(keys, WITHIN_S)
+    until_finished(client, keys, WITHIN_S)
     assert [one.key for one in client.statuses(keys) if one.state is not TaskState.DONE] == [orders[0][1]]
     for order in orders:
         parts = [[key for key in call if key in order] for call in calls_in(log)]
@@ -139,7 +139,7 @@ def test_a_tenant_limit_counts_the_tasks_in_a_batch(client: Client, log: Path) -
         await_limit([client.nodes()[0].api], "tenant:batched_soon", 2)
         tenants = [client.submit_many("batched_soon", [(str(log), "ok")] * 6, tenant=name).keys for name in "ab"]
         keys = [key for own in tenants for key in own]
-        client.wait(keys, WITHIN_S)
+        until_finished(client, keys, WITHIN_S)
     finally:
         client.clear_limit("tenant:batched_soon")
     assert runs(log) == dict.fromkeys(keys, 1)

@@ -21,7 +21,7 @@ from quorate.cluster.node.ordering.task_order import TASKS_PER_ORDER_MAX
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from tests.integration.dispatch import ordered_handlers
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -67,7 +67,7 @@ class Ordered:
 
     def finish_in_order(self, keys: Sequence[int]) -> None:
         """Check that all events of each of these tasks come before all events of the next."""
-        self.client.wait(keys, WITHIN_S)
+        until_finished(self.client, keys, WITHIN_S)
         assert [key for key, _ in groupby(key for _, key, _ in self.events() if key in keys)] == list(keys)
 
 
@@ -139,7 +139,7 @@ def test_a_retried_dead_task_joins_the_end_of_its_order(cluster: Ordered) -> Non
 def test_a_bulk_retry_keeps_the_order_in_which_the_tasks_died(cluster: Ordered) -> None:
     calls = [(str(cluster.log), str(cluster.gate))] * 40
     dead = cluster.client.options(order_key=cluster.order_key).submit_many("dies_until", calls)
-    dead.wait(WITHIN_S)
+    until_finished(cluster.client, dead.keys, WITHIN_S)
     cluster.gate.touch()
     chosen = DeadFilter(handler="dies_until")
     retry_of = {one.key: one.new_key for page in cluster.client.settle_dead("retry", chosen) for one in page.tasks}
@@ -185,6 +185,7 @@ def test_a_full_order_refuses_submits_delays_no_other_and_can_be_purged(cluster:
     assert stored == [answer.key for answer in refused.value.answers[: TASKS_PER_ORDER_MAX - 1]]
     client.wait([cluster.submit("other_step", order_key="another")], WITHIN_S)
     client.purge("handler:other_step")
+    until_finished(client, stored, WITHIN_S)
     assert client.group(stored).wait(WITHIN_S).cancelled == len(stored)
     last = cluster.submit("step")
     cluster.gate.touch()

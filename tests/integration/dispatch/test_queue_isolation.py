@@ -22,7 +22,7 @@ from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.queued_cluster import CACHE_MB, VOTERS, WITHIN_S, QueuedCluster
 from tests.integration.dispatch.scanned_log import committed
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -53,7 +53,7 @@ def purge(cluster: QueuedCluster, handler: str, keys: Sequence[int]) -> None:
     cluster.client.wait(keys[-PROBES:], WITHIN_S)
     assert cluster.states(keys[-PROBES:]) == {TaskState.CANCELLED}
     cluster.gate.touch()
-    cluster.client.wait(keys, WITHIN_S)
+    until_finished(cluster.client, keys, WITHIN_S)
 
 
 def block(cluster: QueuedCluster) -> list[int]:
@@ -102,7 +102,7 @@ def test_a_retry_regains_its_share_of_a_cluster_wide_limit_after_waiting_for_its
     keys = cluster.submit("second_try", 1)
     until(lambda: sum(cluster.counted("claimed")) >= claimed + 2, "the second attempt is claimed")
     cluster.limit("total:second_try", 1)  # no node has a share of a new limit
-    cluster.client.wait(keys, WITHIN_S)
+    until_finished(cluster.client, keys, WITHIN_S)
     assert (cluster.states(keys), len(cluster.starts(keys))) == ({TaskState.DONE}, 2)
 
 
@@ -156,7 +156,8 @@ def test_a_backlog_delays_nothing_while_a_node_is_killed(cluster: QueuedCluster)
     cluster.finish(cluster.submit("mail", PROBES))
     assert len(cluster.starts(backlog)) < BACKLOG / 10
     cluster.client.purge("handler:bulk")
-    cluster.client.wait(backlog, WITHIN_S)
+    counts = cluster.client.group(backlog).progress  # a task that runs under the rate limit is no progress
+    until(lambda: counts().finished == BACKLOG, "the backlog is purged", WITHIN_S, progress=lambda: counts().cancelled)
 
 
 def test_only_submits_of_the_handler_with_the_backlog_are_refused(cluster: QueuedCluster) -> None:
@@ -185,7 +186,7 @@ def test_cancelled_and_expired_tasks_leave_a_blocked_queue(cluster: QueuedCluste
     kept, cancelled = cluster.submit("bulk", 100), cluster.submit("bulk", 100)
     expiring = cluster.submit("bulk", 100, {"expires_s": 1.0})
     cluster.client.cancel(cancelled)
-    cluster.client.wait([*cancelled, *expiring], WITHIN_S)
+    until_finished(cluster.client, [*cancelled, *expiring], WITHIN_S)
     assert (cluster.states(cancelled), cluster.states(expiring)) == ({TaskState.CANCELLED}, {TaskState.EXPIRED})
     cluster.await_backlog(len(running) + len(kept))
     cluster.gate.touch()

@@ -15,7 +15,7 @@ from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits import steered_handlers
 from tests.integration.limits.test_steering import await_limit, codes
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
 
@@ -82,7 +82,7 @@ def test_tasks_without_a_handler_are_counted_by_every_node_and_block_nothing(lef
         until(lambda api=api: left.waiting(api) == {"gone": TASKS, "resize": TASKS}, f"{api} counts them")  # type: ignore[misc]
     assert left.client.nodes()[0].counters["missing_handler"] == 2 * TASKS
     others = left.submit("held")
-    left.client.wait(others, WITHIN_S)
+    until_finished(left.client, others, WITHIN_S)
     assert left.runs(others) == [1] * TASKS
     assert left.states("gone") == {TaskState.WAITING}
     (why,) = left.client.explain(left.keys["gone"][0]).whys
@@ -100,7 +100,7 @@ def test_a_rename_applies_to_queued_and_new_tasks(left: Left) -> None:
     (renamed,) = client.rename_handler("resize", "free", who="ann@desk").renames
     keys = [*left.keys["resize"], client.submit("resize", folder).key]
     # Then
-    client.wait(keys, WITHIN_S)
+    until_finished(client, keys, WITHIN_S)
     assert left.runs(keys) == [1] * (TASKS + 1)
     assert (renamed.old, renamed.new, renamed.who) == ("resize", "free", "ann@desk")
     with pytest.raises(Refused, match=r"free\(folder.*\) cannot be called with these arguments"):
@@ -117,7 +117,7 @@ def test_a_rename_applies_to_queued_and_new_tasks(left: Left) -> None:
 
 def test_tasks_without_a_handler_can_be_purged(left: Left) -> None:
     left.client.purge("handler:gone")
-    left.client.wait(left.keys["gone"], WITHIN_S)
+    until_finished(left.client, left.keys["gone"], WITHIN_S)
     assert left.states("gone") == {TaskState.CANCELLED}
     until(lambda: codes(left.client, left.keys["gone"][0]) == ["purged"], "the history knows its handler")
     until(lambda: left.waiting(left.apis[1]) == {}, "nothing waits")

@@ -26,7 +26,7 @@ from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.waiting import until
+from tests.waiting import each_in_time, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -55,15 +55,15 @@ class ClusterHarness:
     def kill_tasks(self, repaired: Path, count: int) -> list[int]:
         """Submit `count` failing tasks, wait until they are dead, and return their keys."""
         calls = [(str(self.effects), str(repaired))] * count
-        keys = [handle.key for handle in self.client.submit_many("fails", calls)]
-        self.client.wait(keys, WITHIN_S)
+        keys = list(self.client.submit_many("fails", calls).keys)
+        until_finished(self.client, keys, WITHIN_S)
         return keys
 
     def dead(self, chosen: DeadFilter | None = None) -> list[DeadView]:
-        return [one for page in self.client.dead(chosen or DeadFilter()) for one in page.tasks]
+        return [one for page in each_in_time(self.client.dead(chosen or DeadFilter())) for one in page.tasks]
 
     def settle(self, verb: str, chosen: DeadFilter) -> list[SettledView]:
-        return [one for page in self.client.settle_dead(verb, chosen, who="tester") for one in page.tasks]
+        return [one for page in each_in_time(self.client.settle_dead(verb, chosen, who="tester")) for one in page.tasks]
 
     def stored(self, keys: Sequence[int]) -> list[int]:
         """Return how many records each key has in the task topic."""
@@ -163,7 +163,7 @@ def test_a_bulk_retry_skips_tasks_that_die_again_meanwhile(harness: ClusterHarne
     retried: list[SettledView] = []
     for page in harness.client.settle_dead("retry", DeadFilter(handler="fails"), who="tester"):
         retried += page.tasks
-        harness.client.wait([one.new_key for one in page.tasks], WITHIN_S)
+        until_finished(harness.client, [one.new_key for one in page.tasks], WITHIN_S)
     # Then
     assert sorted(one.key for one in retried) == sorted(keys)
     assert len(harness.dead()) == 450
@@ -205,7 +205,7 @@ def test_a_bulk_discard_is_paged_and_survives_a_restart(harness: ClusterHarness,
     assert (len(page.tasks), page.omitted) == (5, len(keys) - 5)
     assert sorted(one.died_ms for one in page.tasks) == sorted(one.died_ms for one in harness.dead())[-5:]
     # When
-    pages = list(harness.client.settle_dead("discard", DeadFilter(handler="fails")))
+    pages = list(each_in_time(harness.client.settle_dead("discard", DeadFilter(handler="fails"))))
     # Then
     assert len(pages) >= 3
     assert {one.key for page in pages for one in page.tasks} == set(keys)

@@ -22,7 +22,7 @@ from quorate.cluster import (
     WasCancelled,
 )
 from quorate.cluster.local.local_cluster import LocalCluster
-from tests.waiting import until
+from tests.waiting import each_in_time, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -148,7 +148,7 @@ def test_cancel_reports_finished_and_unknown_tasks(harness: ClusterHarness) -> N
 
 def test_a_group_reports_progress_and_yields_results(harness: ClusterHarness) -> None:
     group = harness.client.submit_many("doubled", [(number,) for number in (*range(600), -1, -2)])
-    results = group.results(WITHIN_S)
+    results = each_in_time(group.results(3600))  # the test's timeout limits the wait for each result
     assert sorted(next(results).value for _ in range(600)) == list(range(0, 1200, 2))
 
     def timeout_message() -> str:

@@ -26,7 +26,7 @@ from quorate.cluster.server.api_server import THREADS
 from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
-from tests.waiting import leader_of, until
+from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -88,7 +88,7 @@ def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_a
         handles = harness.client.submit_many("doubled", [(number,) for number in range(50)])
         keys = [handle.key for handle in handles]
         only = harness.client.submit("doubled", 21, unique="order:1").key
-        harness.client.wait([*keys, only], WITHIN_S)
+        until_finished(harness.client, [*keys, only], WITHIN_S)
         # When
         dead = harness.kill_leader()
         # Then
@@ -145,6 +145,7 @@ def test_a_purge_ends_the_wait_for_delayed_tasks_of_its_handler(tmp_path: Path, 
         later = harness.client.options(delay_s=FAR_S)
         purged, other = later.submit_many("doubled", zip(range(3000))), later.submit("nothing")
         harness.client.purge("handler:doubled")
+        until_finished(harness.client, purged.keys, WITHIN_S)
         assert purged.wait(WITHIN_S).cancelled == 3000
         assert [task.key for task in harness.client.delayed().tasks] == [other.key]
 
@@ -153,7 +154,7 @@ def test_a_result_evicted_from_memory_is_read_from_kafka(tmp_path: Path, kafka: 
     with started(tmp_path, kafka) as harness:
         size = 800_000
         keys = [handle.key for handle in harness.client.submit_many("large", [("abc"[n % 3], size) for n in range(90)])]
-        harness.client.wait(keys, WITHIN_S)
+        until_finished(harness.client, keys, WITHIN_S)
         for place in (0, 1, 89):
             assert harness.result(keys[place]) == "abc"[place % 3] * size
 

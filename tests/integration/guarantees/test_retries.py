@@ -14,7 +14,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView
 from tests.timing import assert_fast_once
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -44,7 +44,7 @@ class ClusterHarness:
         return [attempt for _, attempt in self.runs(key)]
 
     def ended(self, *keys: int) -> list[TaskState]:
-        self.client.wait(list(keys), WITHIN_S)
+        until_finished(self.client, list(keys), WITHIN_S)
         return [self.client.status(key).state for key in keys]
 
     def dead(self, key: int) -> DeadView:
@@ -142,11 +142,15 @@ def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(tmp_path: Path
     try:
         handles = harness.client.submit_many("comes_back_later", [(str(harness.folder), 20.0)] * 600)
         keys = [handle.key for handle in handles]
-        until(lambda: (now := handles.progress()).retrying + now.done == len(keys), "all have failed once")
+        until(
+            lambda: (now := handles.progress()).retrying + now.done == len(keys),
+            "all have failed once",
+            progress=lambda: handles.progress().retrying,
+        )
         # When
         harness.cluster.kill("node3")
         # Then each is retried, and none before its time
-        harness.client.wait(keys, 2 * WITHIN_S)
+        until_finished(harness.client, keys, 2 * WITHIN_S)
         for key in keys:
             runs = harness.runs(key)
             first_s, again_s = runs[0][0], next(at for at, attempt in runs if attempt == 2)

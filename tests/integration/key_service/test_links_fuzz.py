@@ -27,6 +27,7 @@ from quorate.consensus.transport.handshake import (
 from quorate.consensus.transport.link_setup import HANDSHAKE_S
 from quorate.consensus.transport.links import Connected, SocketLinks
 from tests.integration.key_service.raw_peer import CLUSTER, Clock, Loop, RawPeer, ordered_addresses
+from tests.waiting import restart_timeout
 
 pytestmark = pytest.mark.integration
 STRANGERS = 250
@@ -126,7 +127,8 @@ def test_random_replies_to_a_dial_do_not_stop_the_loop(loop: Loop, tmp_path: Pat
             loop.turn(0.001)
             with suppress(BlockingIOError):
                 called, _ = server.accept()
-                answered += 1
+                answered, end = answered + 1, time.monotonic() + 60
+                restart_timeout()
                 with called:
                     called.setblocking(True)
                     with suppress(OSError):

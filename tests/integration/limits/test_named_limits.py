@@ -18,7 +18,7 @@ from quorate import Client, Refused, TaskState
 from quorate.cluster.cli.main import app
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.integration.limits.test_steering import await_limit, codes
+from tests.integration.limits.test_steering import await_limit, clear_limits, codes
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
@@ -40,6 +40,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Lo
 
 @pytest.fixture
 def client(cluster: LocalCluster) -> Iterator[Client]:
+    clear_limits(apis(cluster))
     with Client(",".join(apis(cluster)), timeout_s=WITHIN_S) as connected:
         yield connected
 

@@ -10,6 +10,7 @@ import sys
 import time
 import uuid
 from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -21,7 +22,7 @@ from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -46,6 +47,22 @@ def await_limit(apis: Collection[str], subject: str, value: int | None = None) -
         return any((change.subject, change.value) == (subject, value) for change in view.numbers)
 
     until(lambda: all(map(is_applied, apis)), f"every node has applied the change of {subject}")
+
+
+def clear_limits(apis: Collection[str]) -> None:
+    """Remove the limits and pauses that earlier tests have set, and wait until no node has any."""
+
+    def is_clear(api: str) -> bool:
+        with Client(api) as one:
+            view = one.limits()
+            with suppress(Refused):  # this node may not know yet that they were removed through another
+                for change in view.paused:
+                    one.resume(change.subject)
+                for change in view.numbers:
+                    one.clear_limit(change.subject)
+        return not view.paused and not view.numbers
+
+    until(lambda: all(map(is_clear, apis)), "no node has a limit or a pause")
 
 
 def owned(log: Path) -> set[int]:
@@ -90,7 +107,11 @@ class Steered:
         return next(one.tasks for one in self.client.lanes()[0].backlog if one.lane == lane)
 
     def until_parked(self, count: int) -> None:
-        until(lambda: self.waiting("parked") == count, f"{count} tasks are parked")
+        until(
+            lambda: self.waiting("parked") == count,
+            f"{count} tasks are parked",
+            progress=lambda: self.waiting("parked"),
+        )
 
     def states(self, keys: Sequence[int]) -> set[TaskState]:
         return {status.state for status in self.client.statuses(keys)}
@@ -109,13 +130,8 @@ def steered(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[St
 
 
 @pytest.fixture(autouse=True)
-def as_before(steered: Steered) -> Iterator[None]:
-    yield
-    view = steered.client.limits()
-    for change in view.paused:
-        steered.client.resume(change.subject)
-    for change in view.numbers:
-        steered.client.clear_limit(change.subject)
+def no_limits(steered: Steered) -> None:
+    clear_limits(steered.apis.values())
 
 
 def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_once(steered: Steered) -> None:
@@ -123,7 +139,7 @@ def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_
     steered.pause("handler:held")
     # When
     held, free = steered.submit("held"), steered.submit("free")
-    steered.client.wait(free, WITHIN_S)
+    until_finished(steered.client, free, WITHIN_S)
     steered.until_parked(TASKS)
     # Then
     assert steered.runs(free) == [1] * TASKS
@@ -132,7 +148,7 @@ def test_a_paused_handler_is_parked_the_others_run_and_a_resume_runs_every_task_
     until(lambda: codes(steered.client, held[0]) == ["handler-paused"], "the pause is the only reason")
     # When
     steered.client.resume("handler:held")
-    steered.client.wait(held, WITHIN_S)
+    until_finished(steered.client, held, WITHIN_S)
     # Then
     assert steered.runs(held) == [1] * TASKS
     until(lambda: steered.waiting("parked") == 0, "none is parked any more")
@@ -149,10 +165,10 @@ def test_a_pause_also_holds_tasks_that_were_already_queued(steered: Steered) -> 
     until(lambda: not any(map(is_running, steered.apis.values())), "no node runs any of them")
     ran = sum(steered.runs(keys))
     free = steered.submit("free", 50)
-    steered.client.wait(free, WITHIN_S)
+    until_finished(steered.client, free, WITHIN_S)
     assert sum(steered.runs(keys)) == ran, "it went on after the pause"
     steered.client.resume("handler:held")
-    steered.client.wait(keys, WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)
     assert steered.runs(keys) == [1] * 2000
 
 
@@ -165,7 +181,7 @@ def test_parked_tasks_outlive_a_killed_node_and_run_once(steered: Steered) -> No
     # When: an owner of partitions dies; the rest take over and resume
     steered.cluster.kill("node2")
     steered.client.resume("handler:held")
-    steered.client.wait(keys, WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)
     # Then
     steered.cluster.start_node("node2")
     until(lambda: sum(view.ready for view in steered.client.nodes()) == 3, "node2 is back")
@@ -179,7 +195,7 @@ def test_a_node_that_is_killed_just_after_a_resume_loses_none(steered: Steered) 
     steered.client.resume("handler:held")
     until(lambda: sum(steered.runs(keys)) > 0, "some of it runs")
     steered.cluster.kill("node3")
-    steered.client.wait(keys, WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)
     steered.cluster.start_node("node3")
     until(lambda: sum(view.ready for view in steered.client.nodes()) == 3, "node3 is back")
     runs = steered.runs(keys)
@@ -195,11 +211,11 @@ def test_a_purge_cancels_only_tasks_submitted_before_it(steered: Steered) -> Non
     # When
     steered.client.purge("handler:held")
     new = steered.submit("held", 50)
-    steered.client.wait(old, WITHIN_S)
+    until_finished(steered.client, old, WITHIN_S)
     # Then
     assert steered.states(old) == {TaskState.CANCELLED}
     steered.client.resume("handler:held")
-    steered.client.wait(new, WITHIN_S)
+    until_finished(steered.client, new, WITHIN_S)
     assert steered.runs(new) == [1] * 50
     assert steered.runs(old) == [0] * TASKS
 
@@ -207,25 +223,25 @@ def test_a_purge_cancels_only_tasks_submitted_before_it(steered: Steered) -> Non
 def test_purging_a_lane_cancels_its_queued_tasks(steered: Steered) -> None:
     steered.pause("lane:io-short")
     waiting, other = steered.submit("elsewhere", 100), steered.submit("free", 50)
-    steered.client.wait(other, WITHIN_S)
+    until_finished(steered.client, other, WITHIN_S)
     assert steered.runs(waiting) == [0] * 100
     steered.client.purge("lane:io-short")
     steered.client.resume("lane:io-short")
-    steered.client.wait(waiting, WITHIN_S)
+    until_finished(steered.client, waiting, WITHIN_S)
     assert steered.states(waiting) == {TaskState.CANCELLED}
     assert steered.runs(waiting) == [0] * 100
     after = steered.submit("elsewhere", 20)
-    steered.client.wait(after, WITHIN_S)
+    until_finished(steered.client, after, WITHIN_S)
     assert steered.runs(after) == [1] * 20
 
 
 def test_a_paused_lane_waits_while_the_others_run(steered: Steered) -> None:
     steered.pause("lane:io-short")
     waiting, other = steered.submit("elsewhere", 100), steered.submit("free", 100)
-    steered.client.wait(other, WITHIN_S)
+    until_finished(steered.client, other, WITHIN_S)
     assert steered.runs(waiting) == [0] * 100
     steered.client.resume("lane:io-short")
-    steered.client.wait(waiting, WITHIN_S)
+    until_finished(steered.client, waiting, WITHIN_S)
     assert steered.runs(waiting) == [1] * 100
 
 
@@ -267,7 +283,7 @@ def test_a_handler_limit_applies_per_node_and_does_not_block_its_lane(steered: S
     keys = [handle.key for handle in handles]
     until(lambda: sum(steered.runs(keys)) == 3, "one runs on each node")
     others = steered.submit("elsewhere", 60)
-    steered.client.wait(others, WITHIN_S)
+    until_finished(steered.client, others, WITHIN_S)
     # Then
     assert sum(steered.runs(keys)) == 3
     [runs, *_], [waits, *_] = ([key for key in keys if steered.runs([key]) == [count]] for count in (1, 0))
@@ -277,7 +293,7 @@ def test_a_handler_limit_applies_per_node_and_does_not_block_its_lane(steered: S
     steered.client.clear_limit("handler:gated")
     until(lambda: sum(steered.runs(keys)) > 3, "more run")
     gate.touch()
-    steered.client.wait(keys, WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)
     assert steered.runs(keys) == [1] * 400
 
 
@@ -292,10 +308,10 @@ def test_limits_survive_a_full_restart(steered: Steered) -> None:
     steered.cluster.up()
     assert steered.client.limits() == before
     free = steered.submit("free", 20)
-    steered.client.wait(free, WITHIN_S)
+    until_finished(steered.client, free, WITHIN_S)
     assert steered.runs(keys) == [0] * 20
     steered.client.resume("handler:held")
-    steered.client.wait(keys, WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)
     assert steered.runs(keys) == [1] * 20
 
 
@@ -337,7 +353,7 @@ def test_any_node_reports_the_progress_and_output_of_a_task(steered: Steered, tm
 def test_backpressure_refuses_submits_with_a_retry_after_time(steered: Steered) -> None:
     # Given: a mean of half a second is measured
     warm = submit_spread(steered.client, "takes_long", [(0.5,)] * 6)
-    steered.client.wait([handle.key for handle in warm], WITHIN_S)
+    until_finished(steered.client, [handle.key for handle in warm], WITHIN_S)
     steered.client.set_limit("max-backlog-s", 2)
     # When
     accepted = []
@@ -360,7 +376,7 @@ def test_backpressure_refuses_submits_with_a_retry_after_time(steered: Steered) 
     # When the limit is raised, submits are accepted again
     steered.client.set_limit("max-backlog-s", 1000)
     until(lambda: steered.client.submit_tasks([new_task("takes_long", [0.0])])[0].error is None, "open again")
-    steered.client.wait(accepted, WITHIN_S)
+    until_finished(steered.client, accepted, WITHIN_S)
 
 
 def test_a_cluster_wide_concurrency_limit_holds_while_a_node_is_killed(steered: Steered, tmp_path: Path) -> None:
@@ -374,7 +390,7 @@ def test_a_cluster_wide_concurrency_limit_holds_while_a_node_is_killed(steered: 
     # When a node is killed in the middle of it, and comes back
     steered.cluster.kill("node2")
     steered.cluster.start_node("node2")
-    handles.wait(WITHIN_S)
+    until_finished(steered.client, handles.keys, WITHIN_S)
     until(lambda: sum(view.ready for view in steered.client.nodes()) == 3, "node2 is back")
     # Then two ran at a time, and never three
     assert set(counts.read_text().split()) == {"1", "2"}
@@ -388,7 +404,7 @@ def test_a_rate_limit_applies_across_all_nodes(steered: Steered) -> None:
     await_limit(steered.apis.values(), "rate:free", 1200)
     began = time.time()
     keys = steered.submit("free", 120)
-    steered.client.group(keys).wait(WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)
     # Then no second has more than 20 starts, plus a small burst per node
     starts = sorted((steered.effects / str(key)).stat().st_mtime for key in keys)
     assert starts[-1] - began > 120 / 20 - 1
@@ -416,11 +432,13 @@ def test_nodes_latency_shows_every_link(steered: Steered) -> None:
 
 
 def test_a_flood_from_one_tenant_does_not_delay_another_tenant(steered: Steered) -> None:
-    steered.client.submit_many("fetch", range_of(50)).wait(WITHIN_S)  # lets the nodes measure the handler's cost
+    measured = steered.client.submit_many("fetch", range_of(50))  # lets the nodes measure the handler's cost
+    until_finished(steered.client, measured.keys, WITHIN_S)
     flood = steered.client.submit_many("fetch", range_of(4_000), tenant="acme")
     steered.client.submit_many("fetch", range_of(10), tenant="zoe").wait(WITHIN_S)
     assert flood.progress().done < 3_000
     flood.cancel()
+    until_finished(steered.client, flood.keys, WITHIN_S)
 
 
 def range_of(count: int) -> list[tuple[int]]:
@@ -455,4 +473,4 @@ def test_explain_names_the_long_task_that_blocks_a_queue(steered: Steered, tmp_p
         until(is_told, "the long task is named")
     finally:
         gate.touch()
-    steered.client.wait(keys, WITHIN_S)
+    until_finished(steered.client, keys, WITHIN_S)

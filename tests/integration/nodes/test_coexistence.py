@@ -16,7 +16,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.errors import Refused
-from tests.waiting import until
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -113,7 +113,7 @@ def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none
             for name in ("rare", "once", "common")
         ]
         # Then each runs once, at its first attempt
-        client.wait([*probes, *keys], WITHIN_S)
+        until_finished(client, [*probes, *keys], WITHIN_S)
         expected = {f"{name} {number} 1": 1 for number in range(31) for name in ("rare", "once", "common")}
         assert mixed.told() == expected
 
@@ -127,7 +127,7 @@ def test_a_task_finds_the_node_that_has_its_handler_and_waits_when_there_is_none
         until(lambda: state_of("plugins/once") == "disabled", "it is told to be disabled", WITHIN_S)
         operator.resume("source:plugins/once")
         # Then nothing is lost or doubled
-        client.wait([key, *late], WITHIN_S)
+        until_finished(client, [key, *late], WITHIN_S)
         expected |= {f"once {number} 1": 1 for number in range(31, 32 + len(late))}
         assert {what.rpartition(" ")[0] for what in mixed.told()} == {what.rpartition(" ")[0] for what in expected}
         assert set(mixed.told().values()) == {1}
@@ -153,6 +153,6 @@ def test_during_a_deploy_a_task_runs_on_the_node_whose_handler_signature_fits(mi
         keys = [client.submit("greets", str(mixed.effects), number).key for number in range(1, 21)]
         keys += [client.submit("greets", str(mixed.effects), number, word="hello").key for number in range(1, 21)]
         # Then
-        client.wait(keys, WITHIN_S)
+        until_finished(client, keys, WITHIN_S)
         expected = {f"greets {number}{word}": 1 for number in range(1, 21) for word in ("", " hello")}
         assert {what: count for what, count in mixed.told().items() if what.split()[1] != "0"} == expected

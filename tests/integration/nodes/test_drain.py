@@ -18,7 +18,7 @@ from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.views import NodeView
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned
-from tests.waiting import leader_of, until
+from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -67,7 +67,7 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
         return list(submit_spread(client, "free", [(str(effects),)] * TASKS).keys)
 
     # Given
-    client.wait(submit(), WITHIN_S)
+    until_finished(client, submit(), WITHIN_S)
     logs = [Path(node["data_dir"]) / "node.log" for node in cluster.describe()["nodes"]]
     until(lambda: all(len(owned(log)) == PARTITIONS // 3 for log in logs), "the partitions are shared", WITHIN_S)
     long = list(submit_spread(client, "gated", [(str(effects), str(gate))] * LONG_TASKS).keys)
@@ -90,11 +90,11 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     until(lambda: view(leader.peer).drain == "under way", "it ends what it runs", WITHIN_S)
     delivered = view(leader.peer).counters["delivered"]
     keys = submit()
-    client.wait(keys, WITHIN_S)
+    until_finished(client, keys, WITHIN_S)
     assert set(runs(keys)) == {1}
     # When
     gate.touch()
-    client.wait(long, WITHIN_S)
+    until_finished(client, long, WITHIN_S)
     # Then: nothing ran twice
     assert runs(long) == [1] * LONG_TASKS
     assert member(api, "drain", leader.peer)["drain"] == "done"
@@ -106,14 +106,14 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
         "it is drained when it is back",
         WITHIN_S,
     )
-    client.wait(submit(), WITHIN_S)
+    until_finished(client, submit(), WITHIN_S)
     assert view(leader.peer).counters["delivered"] == 0
     # When
     assert member(api, "drain", leader.peer, "--undo") == {"node": leader.peer, "drained": False, "drain": ""}
 
     # Then
     def works_again() -> bool:
-        client.wait(submit(), WITHIN_S)
+        until_finished(client, submit(), WITHIN_S)
         return view(leader.peer).counters["delivered"] > 0
 
     until(works_again, "it takes work again", WITHIN_S)

@@ -68,7 +68,11 @@ class Store:
 
     def await_shipped(self, orders: Sequence[int]) -> dict[int, set[int]]:
         """Wait until exactly these orders are shipped, and check that each was shipped by one task."""
-        until(lambda: set(orders) <= self.shipped().keys() and not self.left(), f"{orders} are shipped")
+        until(
+            lambda: set(orders) <= self.shipped().keys() and not self.left(),
+            f"{orders} are shipped",
+            progress=lambda: len(self.shipped()),
+        )
         found = self.shipped()
         assert sorted(found) == sorted(orders)
         assert [keys for keys in found.values() if len(keys) != 1] == []

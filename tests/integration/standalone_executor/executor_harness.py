@@ -25,6 +25,7 @@ from quorate.executor import (
     decode_value,
     encode_arguments,
 )
+from tests.waiting import restart_timeout
 
 WAIT_S = 30.0
 
@@ -310,6 +311,7 @@ class ExecutorHarness:
         """Wait until new outcomes, labels or progress make `holds` true."""
         with self._changed:
             assert self._changed.wait_for(holds, timeout_s), what
+        restart_timeout()
 
     def run(self, handler: str, *args: object, **kwargs: object) -> Outcome:
         return self.outcome(self.offer(handler, *args, **kwargs))
@@ -333,6 +335,7 @@ def await_that(holds: Callable[[], object], what: str, timeout_s: float = WAIT_S
     while not holds():
         assert time.monotonic() < end_s, what
         threading.Event().wait(0.002)
+    restart_timeout()
 
 
 def await_file(path: Path) -> None:

@@ -13,7 +13,8 @@ import pytest
 
 from quorate.executor import Executor, Outcome, Task, encode_arguments
 from quorate.executor.worker_process.reporting.failure_reports import WAITING_MAX
-from tests.integration.standalone_executor.executor_harness import await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that
+from tests.waiting import until
 
 pytestmark = pytest.mark.integration
 
@@ -103,7 +104,7 @@ def run(executor: Executor, ended: Sequence[Outcome], *handlers: str) -> None:
         for at, name in enumerate(handlers)
     ]
     executor.offer(tasks)
-    await_that(lambda: len(ended) == before + len(tasks), "not all have ended")
+    until(lambda: len(ended) == before + len(tasks), "all have ended", WAIT_S, progress=lambda: len(ended))
 
 
 def test_hook_is_called_for_failed_runs_only(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
