@@ -121,7 +121,7 @@ class Node:
             "cache": index.cached_bytes,
             "held": len(queues._held) or queues._held.counts,
             "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._counts_by_order,
-            "lent": lender.keys or lender._loans or lender._groups,
+            "lent": lender.keys or lender._loans or any(lender._groups.values()),
             "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered() or borrower._kept,
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,

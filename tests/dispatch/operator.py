@@ -33,6 +33,7 @@ if TYPE_CHECKING:
 PATIENCE_S = 3.0
 POLL_S = 0.02
 RETRIES_MAX = 2
+EXPENSIVE = 500
 
 
 class Operator:
@@ -111,12 +112,19 @@ class Operator:
         store = partial(world.kafka.store, TOPIC, encode_key(new_key), value)
         world.after(0.0, partial(world.submit_in_order, new_key, submit, store) if submit.order else store)
 
+    def cancel_expensive(self, _: Node) -> None:
+        self._cancel([key for key, submit in self._world.submits.items() if submit.cost > EXPENSIVE], is_forced=False)
+
     def cancel(self, _: Node, *, is_forced: bool = False) -> None:
         """Cancel some tasks, with a preference for running ones."""
         world = self._world
         others = [key for key, submit in world.submits.items() if submit.handler != GARBAGE and not submit.order]
         running = sorted(run.key for run in world.invariants.runs)
-        if keys := sorted({*running[:2], *world.chance.sample(others, min(3, len(others)))}):
+        self._cancel(sorted({*running[:2], *world.chance.sample(others, min(3, len(others)))}), is_forced=is_forced)
+
+    def _cancel(self, keys: list[int], *, is_forced: bool) -> None:
+        world = self._world
+        if keys:
             world.trace(f"the operator cancels {keys}")
             world.invariants.cancelled.update(keys)
             world.debouncing.cancelled(keys)

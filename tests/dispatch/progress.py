@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
-IDLE_S, REASON_LAG_S = 2.5, 2.0
+IDLE_S = REASON_LAG_S = 2.0
 LEDGER_DELAYS = 6  # added to both, for the steps of a claim, a permit and a handover
 RECENT_S = 0.3  # a node that has started a call this recently is not idle
 BACK_OFF_S, GAUGES_S = 10.0, 5.0  # how late an executor may notice that its workers can start, or that memory is free

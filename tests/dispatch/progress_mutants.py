@@ -12,7 +12,6 @@ from quorate.cluster.node.dispatch.holds.pauses import Pauses
 from quorate.cluster.node.dispatch.holds.workers import Workers
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.permits.task_permits import TaskPermits
-from quorate.cluster.values.formats.envelope import keys_or_zeros
 from quorate.cluster.values.log.reasons import Cause, Reason
 from tests.dispatch import quotas
 from tests.dispatch.mutant import Mutant
@@ -31,7 +30,7 @@ def _keep_every_reservation(self: Limiting, waiter: Any, wall_ms: int) -> bool:
 def _permit_first(self: Delivery, records: Any, now: float, wall_ms: int) -> int:
     if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
         return _start(self, records, now, wall_ms)
-    count = self._limiting.request(records.only([0]), now, wall_ms) if keys_or_zeros(records.keys) else 0
+    count = self._limiting.request(records.only([0]), now, wall_ms)
     self.put_back(records, count, now)
     return count
 
@@ -48,7 +47,9 @@ IDLE, FALSE, LATE = "idle wait", "false reason", "started late"
 _STALE = Limiting, "_is_useless", _keep_every_reservation
 PROGRESS_MUTANTS = {
     "a-paused-task-keeps-its-reservation": Mutant(_STALE, IDLE, lambda _: quotas.abandoned_reservation("pause_tenant")),
-    "a-cancelled-task-keeps-its-reservation": Mutant(_STALE, IDLE, lambda _: quotas.abandoned_reservation("cancel")),
+    "a-cancelled-task-keeps-its-reservation": Mutant(
+        _STALE, IDLE, lambda _: quotas.abandoned_reservation("cancel_expensive")
+    ),
     "an-expired-task-keeps-its-reservation": Mutant(
         _STALE, IDLE, lambda _: quotas.abandoned_reservation("", expires_s=1.0)
     ),
@@ -62,13 +63,11 @@ PROGRESS_MUTANTS = {
         (Borrower, "keep", _nothing), LATE, quotas.expensive_on_a_worker_node
     ),
     "a-settling-task-holds-its-permit": Mutant(
-        [(Delivery, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], LATE, quotas.settling
+        [(Delivery, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], IDLE, quotas.settling
     ),
     "an-unsure-check-holds-the-permit": Mutant((TaskPermits, "give_up", _nothing), LATE, quotas.unsure),
     "a-checked-task-needs-no-permit": Mutant((TaskPermits, "defer", _nothing), "limit exceeded", quotas.settling),
-    "a-resumed-tenant-is-not-woken": Mutant(
-        (Pauses, "review", lambda *_: iter(())), IDLE, lambda _: quotas.abandoned_reservation("pause_tenant")
-    ),
+    "a-resumed-tenant-is-not-woken": Mutant((Pauses, "review", lambda *_: iter(())), IDLE, quotas.resumed),
     "no-last-look-at-purges": Mutant(
         (TasksInFlight, "_is_paused_or_purged", _nothing), "stopped tenant offered", quotas.purged_while_settling
     ),

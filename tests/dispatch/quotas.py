@@ -21,6 +21,7 @@ FEW_CALLS = Limit("few-calls", rate=12, per="hour")
 ONE_CALL = Limit("one-call", rate=1, per="hour", scope="tenant")
 BANK = Limit("bank", concurrency=1)
 MEMORY = Limit("memory", concurrency=1000, weighted=True, scope="node")
+ACTIONS = ("cancel", "cancel_expensive", "drain", "pause_tenant", "purge_tenant", "pause_limit", "step_clock")
 LIFT = Change(LIFTED_S, "lift_limits")
 
 
@@ -42,7 +43,7 @@ def quotas(seed: int) -> Scenario:
         )
         for _ in range(chance.choice((6, 12, 24)))
     ]
-    actions = chance.choices(("cancel", "drain", "pause_tenant", "purge_tenant", "pause_limit", "step_clock"), k=4)
+    actions = chance.choices(ACTIONS, k=4)
     actions += chance.choices((*FAULTS, "restart"), k=chance.choice((0, 0, 1)))
     handlers = {name: {"limits": list(dict.fromkeys(chance.sample(chosen, chance.randint(1, 2))))} for name in names}
     handlers[ONCE]["check"] = CheckTerms(settle_s=chance.choice((1.0, 6.0, 20.0)))
@@ -83,9 +84,9 @@ def crowded(seed: int, tenants: int = 0) -> Scenario:
 def abandoned_reservation(action: str, **options: float) -> Scenario:
     """Return a task that waits for most of a quota until `action` takes it out, and cheap tasks that come later."""
     tenant = {"pause_tenant": HELD_TENANT, "purge_tenant": PURGED_TENANT}.get(action, "a")
-    submits = [Submit(PLAIN, 0.3, cost=200, order=1), Submit(PLAIN, 1.0, cost=900, tenant=tenant, **options)]
-    submits += [Submit(PLAIN, 1.5, tenant=tenant, order=2), *(Submit(ONCE, 3.0, order=3 + each) for each in range(3))]
-    changes = [Change(2.0 + each, action) for each in (0.0, 2.9, 5.8) if action]
+    submits = [Submit(PLAIN, 0.3, cost=200), Submit(PLAIN, 1.0, cost=900, tenant=tenant, **options)]
+    submits += [Submit(PLAIN, 1.5, tenant=tenant, **dict.fromkeys(options, 99.0)), *[Submit(ONCE, 2.1)] * 3]
+    changes = [Change(2.0, action)] if action else []
     handlers = {name: {"limits": [HOURLY]} for name in (PLAIN, ONCE)}
     return Scenario(seed=1, submits=submits, changes=[*changes, LIFT], handlers=handlers, nodes=1, returns=0.0)
 
@@ -100,9 +101,9 @@ def handed_over(seed: int) -> Scenario:
 
 def settling(seed: int) -> Scenario:
     """Return payments that fail once and wait for `settle_s` under a limit of one call, and another handler's tasks."""
-    submits = [*(Submit(ONCE, 0.3, failures=1) for _ in range(5)), Submit(PLAIN, 3.0, prompt_s=0.5)]
+    submits = [*(Submit(ONCE, 0.3, 0.4, failures=1) for _ in range(5)), Submit(PLAIN, 4.0, prompt_s=0.5)]
     handlers = {PLAIN: {"limits": [BANK]}, ONCE: {"limits": [BANK], "check": CheckTerms(settle_s=6.0)}}
-    return Scenario(seed=seed, submits=submits, handlers=handlers, nodes=1 + seed % 2, returns=0.0, called_by_s=9.0)
+    return Scenario(seed=seed, submits=submits, handlers=handlers, nodes=1 + seed % 2, returns=0.0, called_by_s=12.0)
 
 
 def unsure(seed: int) -> Scenario:
@@ -122,10 +123,25 @@ def purged_while_settling(seed: int) -> Scenario:
 def expensive_on_a_worker_node(seed: int) -> Scenario:
     """Return more tenants than one offer lists, and a task that needs their whole limit. Only a non-voter runs them."""
     chance, limit = random.Random(f"expensive {seed}"), Limit("pool", concurrency=4, weighted=True)
-    submits = [Submit(SPECIAL, 0.3, chance.uniform(0.2, 1.5), tenant=f"t{number % 24}") for number in range(120)]
-    submits += [Submit(SPECIAL, 2.0, cost=4, tenant="big", prompt_s=10.0)]  # one turn of every tenant takes 5 s
+    submits = [Submit(SPECIAL, 0.3, chance.uniform(0.05, 0.6), tenant=f"t{number % 80}") for number in range(320)]
+    submits += [Submit(SPECIAL, 2.0, cost=4, tenant="big", prompt_s=12.0)]  # one turn of every tenant takes 8 s
     handlers = {SPECIAL: {"limits": [limit]}}
-    return Scenario(seed=seed, submits=submits, handlers=handlers, nodes=2, non_voters=1, slots=6, returns=0.0)
+    return Scenario(
+        seed=seed,
+        submits=submits,
+        handlers=handlers,
+        nodes=2,
+        non_voters=1,
+        slots=6,
+        returns=0.0,
+        has_real_thresholds=True,
+    )
+
+
+def resumed(seed: int) -> Scenario:
+    """Return a task that arrives while its tenant is paused."""
+    submits, changes = [Submit(PLAIN, 1.0, tenant=HELD_TENANT)], [Change(0.5, "pause_tenant")]
+    return Scenario(seed=seed, submits=submits, changes=changes, nodes=1, returns=0.0)
 
 
 def troubled(action: str) -> Scenario:

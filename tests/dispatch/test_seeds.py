@@ -11,7 +11,7 @@ import pytest
 from quorate.cluster.values.task import TASK_OPTIONS
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Handler
-from tests.dispatch import clock_steps, debouncing_scenarios, limit_pausing, limits, options, scenario
+from tests.dispatch import clock_steps, debouncing_scenarios, limit_pausing, limits, options, quotas, scenario
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
@@ -22,6 +22,7 @@ CASES = (
     *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
     *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
+    *(f"reason {name}" for name in ("HANDLER_PAUSED", "NAMED_LIMIT", "TENANT_NAMED_LIMIT", "CHECK", "BUSY", "ORDER")),
     *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
@@ -100,6 +101,23 @@ def test_a_wrong_clock_neither_refills_nor_blocks_a_rate(draw: Callable[[int], s
 def test_a_paused_limit_holds_back_its_tasks_and_no_others() -> None:
     results = [play(limit_pausing.throttled(seed)) for seed in range(6)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
+
+
+@pytest.mark.parametrize(
+    ("history", "cause"),
+    [
+        (quotas.abandoned_reservation("purge_tenant"), "NAMED_LIMIT"),
+        (quotas.troubled("fill_memory"), "MEMORY"),
+        (quotas.paced(1), "RATE_LIMIT"),
+        (quotas.settling(1), "CHECK"),
+        (quotas.crowded(0, 2000), "TENANT_NAMED_LIMIT"),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_task_waits_only_for_a_true_reason(history: scenario.Scenario, cause: str) -> None:
+    result = play(history)
+    assert result.clean, result.why
+    assert result.checks[f"reason {cause}"]
 
 
 def test_fifty_nodes_share_the_work_of_six_partitions() -> None:

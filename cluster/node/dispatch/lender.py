@@ -77,6 +77,7 @@ class Lender:
         self._index, self._ledger, self._node, self._holds = index, ledger, node, holds
         # The queues that may have tasks to offer, in the order of their turns. A borrower treats a group's alike.
         self._groups: dict[Hashable, OrderedDict[QueueId, None]] = {}
+        self._has_peers = False  # a single node does not maintain `_groups`
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
         self.keys: Counter[int] = Counter()
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
@@ -104,12 +105,14 @@ class Lender:
 
     def wake(self, queues: Iterable[QueueId]) -> None:
         """Add queues that may have tasks to offer."""
-        for queue in queues:
+        for queue in queues if self._has_peers else ():
             if queue.tenant != OVERFLOW and queue != UNREADABLE:
                 self._group(queue)[queue] = None
 
     def prune(self) -> None:
-        """Forget the queues without waiting tasks."""
+        """Forget the queues without waiting tasks, once they are many. Those at the front are dropped anyway."""
+        if sum(map(len, self._groups.values())) <= 2 * sum(map(len, self._index.queues.values())):
+            return
         waiting_in = self._index.waiting_in
         groups = {name: OrderedDict.fromkeys(filter(waiting_in, group)) for name, group in self._groups.items()}
         self._groups = {name: group for name, group in groups.items() if group}
@@ -135,6 +138,9 @@ class Lender:
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
             return []
         peers = self._node.peers()
+        if self._has_peers != bool(peers):
+            self._has_peers, self._groups = bool(peers), {}
+            self.wake(queue for group in self._index.queues.values() for queue in group)
         is_repeat_due = now >= self._next_repeat_s
         waiting, is_cut_short = self._queues_to_offer(now, wall_ms, rotate=is_repeat_due) if peers else ({}, False)
         offers = {
@@ -237,7 +243,7 @@ class Lender:
         return self._groups.get(name) or self._groups.setdefault(name, OrderedDict())
 
     def _move(self, queue: QueueId, *, to_back: bool) -> None:
-        if queue in (group := self._group(queue)):
+        if self._has_peers and queue in (group := self._group(queue)):
             group.move_to_end(queue, last=to_back)
 
     def _queues_to_offer(self, now: float, wall_ms: int, *, rotate: bool) -> tuple[dict[QueueId, int], bool]:
@@ -252,6 +258,8 @@ class Lender:
             found |= offered
             for queue in dropped:
                 del group[queue]
+            if not group:
+                del self._groups[name]
             if rotate and offered:
                 self._groups[name] = self._groups.pop(name)
                 if not self._node.knows_limits(next(iter(offered)).handler):  # a borrower may refuse just these tenants

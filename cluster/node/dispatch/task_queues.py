@@ -329,14 +329,15 @@ class TaskQueues:
         self._lender.settle(now)
         self._is_connected = is_connected
         self._review.advance(now)
+        self._wake()
+        # Offer first. Withholding a tenant's queue takes a place in a line, and makes room for the overflow's tenants.
+        offers = self._lender.offer(now, wall_ms, may_lend=is_connected)
         if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
             out.append(RequestPermits(*request))
         out += self._upkeep.progress(now)
         may_sweep = is_connected and self._in_flight.tasks.total() < HANDLER_IN_FLIGHT_MAX
         out += self._rereads.plan(now, may_sweep=may_sweep)
-        out += self._borrower.report(now)
-        self._wake()
-        out += self._lender.offer(now, wall_ms, may_lend=is_connected)
+        out += self._borrower.report(now) + offers
         if not self._dispatcher:
             self._workers.slots = None
         return self._take_instructions()

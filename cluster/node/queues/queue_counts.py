@@ -65,7 +65,8 @@ class QueueCounter:
         running = sum(node.running.get(handler, 0) for node in self._nodes)
         # The reports were made at different moments, so the difference can be negative.
         not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
-        waiting = total.waiting + not_started
+        # A retry that was dispatched from its delay tier is in no index, but its node reports it while it waits.
+        waiting = max(total.waiting + not_started, self._held[handler].total())
         reason = self._reason(total, waiting) if waiting else None
         is_paused = reason is not None and reason.cause.queue_code == "paused"
         reports = [(node.run_s.get(handler, 0.0), node.runs.get(handler)) for node in self._nodes]

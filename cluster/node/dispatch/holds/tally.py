@@ -52,6 +52,7 @@ class Tally:
             reasons = [each for each in _reasons((*self._shared, *self._local), queue) if not each.is_everywhere]
             if reasons:
                 tasks_by_reason[queue.handler, local_reason(reasons)] += 0
+            yield 1
         self.waiting = [Waiting(handler, reason, tasks) for (handler, reason), tasks in tasks_by_reason.items()]
         self.held = held
 

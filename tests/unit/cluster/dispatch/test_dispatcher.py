@@ -70,6 +70,18 @@ def test_a_tenant_with_longer_tasks_starts_fewer() -> None:
     assert started[slow] == pytest.approx(100, abs=2)
 
 
+def test_a_tenant_is_charged_for_a_long_task_even_if_its_queue_was_away_meanwhile() -> None:
+    slow, quick = A._replace(tenant="slow"), A._replace(tenant="quick")
+    dispatcher = awake(slow, quick, empty=(empty := {slow}))
+    serve(dispatcher, 10)
+    dispatcher.prune()
+    dispatcher.correct(slow, 5.0)
+    dispatcher.prune()
+    empty.clear()
+    dispatcher.wake(slow)
+    assert serve(dispatcher, 100) == {quick: 100}
+
+
 @pytest.mark.parametrize("late", [B, A._replace(tenant="late")])
 def test_a_new_queue_starts_next_but_has_no_credit_for_its_idle_time(late: QueueId) -> None:
     dispatcher = awake(A)

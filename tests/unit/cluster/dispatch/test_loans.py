@@ -11,6 +11,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Send
+from quorate.cluster.node.dispatch.lender import OFFERS_PER_HANDLER
 from quorate.cluster.node.dispatch.loan_messages import (
     SILENCE_S,
     Ask,
@@ -63,10 +64,22 @@ def offered(node: OneNode, seconds: float) -> set[QueueId]:
 
 
 def test_all_of_a_handlers_many_tenants_are_offered_in_turn() -> None:
-    node, queues = OneNode(), {A._replace(tenant=str(number)) for number in range(64)}
+    node, queues = OneNode(), [A._replace(tenant=str(number)) for number in range(3 * OFFERS_PER_HANDLER)]
     for queue in queues:
-        node.submit(queue)
-    assert offered(node, 3) == queues
+        node.submit(queue, 2)
+    assert offered(node, 3) == set(queues[:OFFERS_PER_HANDLER]), "a queue keeps its turn until a task is lent"
+    node.receive(Ask(1, queues[0], 1))
+    assert offered(node, 0.6) == set(queues[1 : OFFERS_PER_HANDLER + 1])
+    node.receive(Settle(1, [], [0]))
+    assert queues[0] in offered(node, 0.6), "a returned task has not had its turn"
+    node.state.are_limits_known = False
+    assert offered(node, 3) == set(queues)
+
+
+def test_an_empty_loan_says_whether_the_tasks_are_still_being_read() -> None:
+    node = OneNode(cache_bytes=0)
+    node.submit(A, size=10_000)
+    assert [loan.is_pending for queue in (A, B) for loan in sent(node.receive(Ask(1, queue, 1)))] == [True, False]
 
 
 def test_a_paused_kind_does_not_hide_the_other_queues_of_its_handler() -> None:

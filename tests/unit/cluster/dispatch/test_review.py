@@ -21,7 +21,7 @@ def test_a_task_starts_while_many_queues_are_being_reviewed():
 
     node.submit(QueueId("other"))
     assert [each.records.origin.queue.handler for each in only(Deliver, node.dispatch(1))] == ["other"]
-    for _ in range(4):
+    for _ in range(6):
         node.queues.turn(*node.time, is_connected=True)
     assert sum(count.waiting for count in node.queues.summary.counts) == kinds
     assert node.queues.wait_s(node.now, 1.0, may_dispatch=False) > 0

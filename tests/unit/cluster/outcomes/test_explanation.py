@@ -4,20 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from quorate import Limit
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
-from quorate.cluster.node.permits.awaited import Awaited
-from quorate.cluster.node.permits.needs import Need
 from quorate.cluster.node.task_status.explanation import TaskFacts, explain
+from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
-from quorate.executor import AdaptiveLimit, Bottleneck, Lane, LaneStatistics, TaskPlace
+from quorate.executor import Lane, TaskPlace
 from quorate.executor.stats import RunningTask
 
 pytestmark = pytest.mark.unit
-
-SMTP = Limit("smtp", rate=5, per="day")
 
 NOW = 1_767_268_800_000  # 2026-01-01 12:00 UTC
 HOUR = 3_600_000
@@ -25,7 +21,8 @@ PAUSE = Change(number=1, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PAUSE, subject
 LANE_PAUSE = Change(number=2, at_ms=NOW - HOUR, who="bob@h", verb=Verb.PAUSE, subject=Subject(Kind.LANE, "io-long"))
 PURGE = Change(number=3, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PURGE, subject=Subject(Kind.HANDLER, "mail"))
 REPORT = RunningTask(key=7, handler="report", kind="", lane=Lane.CPU_SHORT, running_s=150.0)
-LANE = LaneStatistics(queued=37, running=2, slots=2)
+BUSY = Reason(Cause.BUSY, "waiting for a free worker in lane io-long")
+RATE = Reason(Cause.RATE_LIMIT, "the handler is at its rate limit", "rate:mail")
 
 
 def run(
@@ -114,14 +111,14 @@ def told(state: TaskState, *, status: dict[str, object] | None = None, **facts: 
             {"attempt": 1},
             {"lane": "io-long", "backlog": LaneBacklog(records=1, slots=2, mean_s=1.0)},
             "retrying next",
-            "attempt 1 failed .. the task is next in lane io-long",
+            "attempt 1 failed .. queued in lane io-long, and no node reports a reason",
         ),
         (
             TaskState.WAITING,
             {},
-            {"lane": "io-long", "backlog": LaneBacklog(records=61, slots=2, mean_s=10.0)},
+            {"lane": "io-long", "backlog": LaneBacklog(records=61, slots=2, mean_s=10.0), "reasons": [BUSY]},
             "lane-full",
-            "the task is queued in lane io-long with 60 other tasks (about 5.08 min of work)",
+            "a free worker in lane io-long, with 60 other tasks (about 5.08 min of work) .. add nodes",
         ),
         (
             TaskState.WAITING,
@@ -158,37 +155,17 @@ def told(state: TaskState, *, status: dict[str, object] | None = None, **facts: 
         (
             TaskState.RUNNING,
             {"node": "n1"},
-            {"in_executor": TaskPlace(handler_running=2, handler_max=2)},
+            {"in_executor": TaskPlace(), "reasons": [RATE]},
             "handler-limit",
-            "queued on n1: handler 'mail' has reached its concurrency limit on this node, with 2 running",
+            "queued on n1: the handler is at its rate limit; see `quorate limit list`",
         ),
+        (TaskState.RUNNING, {"node": "n1"}, {"in_executor": TaskPlace()}, "between", "the task is on n1, and waits"),
         (
             TaskState.RUNNING,
             {"node": "n1"},
-            {"in_executor": TaskPlace(), "rate_limit": 300, "lane_here": LANE},
-            "handler-limit",
-            "queued on n1: handler 'mail' has a cluster-wide rate limit of 300 per minute",
-        ),
-        (
-            TaskState.RUNNING,
-            {"node": "n1"},
-            {"in_executor": TaskPlace(), "lane_here": LaneStatistics(queued=0, running=0, slots=2)},
-            "between",
-            "the task is on n1 but is not running",
-        ),
-        (
-            TaskState.RUNNING,
-            {"node": "n1"},
-            {"in_executor": TaskPlace(), "cluster_limit": 5},
-            "handler-limit",
-            "queued on n1: handler 'mail' has a cluster-wide concurrency limit of 5 (see `quorate limit list`), with 0 running",
-        ),
-        (
-            TaskState.RUNNING,
-            {"node": "n1"},
-            {"in_executor": TaskPlace(handler_running=1, handler_max=2), "lane_here": LANE, "longest_running": REPORT},
+            {"in_executor": TaskPlace(), "reasons": [BUSY], "longest_running": REPORT},
             "lane-full",
-            "on n1: its lane has 2 worker slots, with 2 tasks running and 37 queued. The longest-running task is report 7 (2.5 min)",
+            "on n1: waiting for a free worker .. The longest-running task is report 7 (2.5 min)",
         ),
         (
             TaskState.RUNNING,
@@ -223,28 +200,18 @@ def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
     assert found["unseen-attempt"].startswith("attempt 2 has no recorded outcome")
 
 
-@pytest.mark.parametrize(
-    ("facts", "code", "words"),
-    [
-        ({"cluster_limit": 2, "dispatched_count": 2}, "handler-limit", "cluster-wide concurrency limit of 2"),
-        ({"cluster_limit": 50, "dispatched_count": 2}, "lane-full", "with 8 other tasks"),
-        ({"rate_limit": 6}, "handler-limit", "rate limit of 6 per minute"),
-        ({"local_handler_load": TaskPlace(handler_running=1, handler_max=1)}, "handler-limit", "`max_running`"),
-        *(
-            ({"local_handler_load": TaskPlace(adaptive_limit=AdaptiveLimit(30, why))}, "handler-limit", words)
-            for why, words in [(Bottleneck.SERVICE, "is saturated"), (Bottleneck.MEMORY, "fill the memory")]
-        ),
-        ({"awaited": Awaited(Need("", 3, SMTP, "tenant:mail"), 1, 3, 0)}, "tenant-limit", "limit of 3 per tenant"),
-        ({"awaited": Awaited(Need("", 9, SMTP, "limit:smtp"), 1, 9, NOW + HOUR)}, "named-limit", "9 tasks per day"),
-        ({"longest_running": REPORT}, "lane-full", "The longest-running task is report 7"),
-    ],
-)
-def test_a_task_that_is_not_dispatched_waits_for_a_limit_or_a_worker(
-    facts: dict[str, object], code: str, words: str
-) -> None:
-    whys = told(TaskState.WAITING, lane="cpu-short", backlog=LaneBacklog(records=9), **facts)  # type: ignore[arg-type]
-    assert list(whys) == [code]
-    assert words in whys[code]
+@pytest.mark.parametrize("cause", Cause)
+def test_every_recorded_reason_is_told_with_its_code(cause: Cause) -> None:
+    whys = told(TaskState.WAITING, lane="cpu-short", reasons=[Reason(cause, "because", until_ms=NOW + HOUR)])
+    assert list(whys) == [cause.task_code]
+    assert "because, so it cannot start before 14:00:00" in whys[cause.task_code]
+
+
+def test_more_workers_are_not_advised_while_a_limit_or_a_pause_holds_the_task_back() -> None:
+    assert list(told(TaskState.WAITING, lane="cpu-short", reasons=[RATE, BUSY])) == ["handler-limit"]
+    paused = Reason(Cause.HANDLER_PAUSED, "the handler is paused")
+    [sentence] = told(TaskState.WAITING, lane="cpu-short", reasons=[paused, BUSY], paused=[PAUSE]).values()
+    assert "paused by ann@h" in sentence
 
 
 def test_a_delayed_task_that_is_still_in_its_tier_after_its_time_is_overdue() -> None:

@@ -9,14 +9,19 @@ from typing import Any
 import pytest
 
 from quorate import Refused, RetryLater, TaskState, WaitTimeout, handler
-from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
-from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, LaneLoad, NodeLoad
 from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.queues.local_tasks import named_partition, partition_name
 from quorate.cluster.node.queues.queue_counts import QueueCounter
-from quorate.cluster.node.queues.queue_messages import MAGIC, PartitionOffsets, Reply, decode_message, encode_message
+from quorate.cluster.node.queues.queue_messages import (
+    MAGIC,
+    PartitionOffsets,
+    Reply,
+    Why,
+    decode_message,
+    encode_message,
+)
 from quorate.cluster.node.queues.unfinished_pages import (
     PAGE_BYTES_MAX,
     FirstTasks,
@@ -26,9 +31,10 @@ from quorate.cluster.node.queues.unfinished_pages import (
     parse_offsets,
 )
 from quorate.cluster.values.log.legacy_topics import legacy_topics
-from quorate.cluster.values.log.queues import IndexSummary, QueueCount
+from quorate.cluster.values.log.queues import IndexSummary, QueueCount, QueueId
+from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 from quorate.cluster.values.views import QueueView, UnfinishedView
-from quorate.executor import AdaptiveLimit, Bottleneck, Context, Limit, decode_arguments
+from quorate.executor import Context, decode_arguments
 from quorate.testing import MemoryClient
 from tests.unit.cluster.web.sample_metrics import lanes, scraped
 
@@ -38,13 +44,14 @@ LANE, NOW_MS = "io-short", 100_000
 
 
 def node(
-    number: int, waiting: int = 0, *, since_ms: int = 1, counts: Any = None, limited: Any = (), **more: Any
+    number: int, waiting: int = 0, *, since_ms: int = 1, counts: Any = None, reasons: Any = (), **more: Any
 ) -> NodeNews:
     """Return the news of the owner of partition `number`, as another node receives it."""
     count = QueueCount("mail", "", LANE, waiting, 0, 0, 1, since_ms if waiting else 0)._replace(**counts or {})
+    recorded = [Waiting("mail", Reason(cause, cause.name, "limit:x"), tasks) for cause, tasks in reasons]
     given = {"handlers": ("mail",), "lanes": {LANE: LaneLoad(slots=4, mean_s=0.0)}, **more}
     return decode_news(
-        encode_news(NodeNews(index=IndexSummary(counts=[count], partitions=[number], limited=limited), **given))
+        encode_news(NodeNews(index=IndexSummary(counts=[count], partitions=[number], reasons=recorded), **given))
     )
 
 
@@ -54,13 +61,8 @@ def counted(nodes: Sequence[NodeNews]) -> Any:
     return counter.count(loads, partitions=len(nodes), paused=(), delayed=0, now_ms=NOW_MS)
 
 
-def queue(*nodes: NodeNews, paused: Subject | None = None, **limits: int) -> QueueView:
-    def change(subject: Subject, value: int | None = None) -> dict[Subject, Change]:
-        return {subject: Change(number=1, at_ms=1, who="ann", verb=Verb.SET, subject=subject, value=value)}
-
-    numbers = {k: v for kind, value in limits.items() for k, v in change(Subject(Kind(kind), "mail"), value).items()}
-    state = LimitsState(limits=numbers, paused=change(paused) if paused else {})
-    [found] = QueueCounter(counted(nodes), nodes, state, lambda *_: LANE, NOW_MS).view().queues
+def queue(*nodes: NodeNews) -> QueueView:
+    [found] = QueueCounter(counted(nodes), nodes, NOW_MS).view().queues
     return found
 
 
@@ -73,7 +75,7 @@ def test_lent_and_held_tasks_wait_unless_they_are_running_or_in_doubt() -> None:
 def test_the_work_of_a_queue_leaves_out_its_paused_tasks() -> None:
     owner = node(0, 7, running={"mail": 3}, run_s={"mail": 2.0})
     assert queue(owner).work_s == 20
-    assert queue(owner, paused=Subject(Kind.HANDLER, "mail")).work_s == 6
+    assert queue(node(0, 7, running={"mail": 3}, run_s={"mail": 2.0}, reasons=[(Cause.HANDLER_PAUSED, 7)])).work_s == 6
     assert queue(node(0, 7, handlers=())).work_s == 7, "workers must scale up from zero"
 
 
@@ -102,46 +104,46 @@ def test_a_due_task_that_runs_from_its_delay_tier_does_not_lower_the_waiting_cou
 
 
 @pytest.mark.parametrize(
-    ("news", "rules", "reason", "words"),
+    ("owner", "other", "cause"),
     [
-        ({}, {"paused": Subject(Kind.HANDLER, "mail"), "rate": 1}, "paused", "handler is paused"),
-        ({}, {"paused": Subject(Kind.LANE, LANE)}, "paused", "lane io-short"),
-        ({"handlers": ()}, {}, "no-worker", "no node has"),
-        ({"lanes": {}}, {}, "no-worker", "drained"),
-        ({"running": {"mail": 2}}, {"total": 2, "rate": 600}, "concurrency-limit", "2 in the cluster"),
-        ({"running": {"mail": 1}}, {"total": 2}, "concurrency-limit", "2 in the cluster"),
-        ({"running": {"mail": 1}, "run_s": {"mail": 1.0}}, {"total": 2, "rate": 60}, "rate-limit", "60 per minute"),
-        ({"running": {"mail": 2}}, {"handler": 2}, "concurrency-limit", "2 per node"),
-        ({"running": {"mail": 1}, "max_running": {"mail": 1}}, {"handler": 5}, "concurrency-limit", "1 per node"),
-        (
-            {"running": {"mail": 30}, "adaptive_limits": {"mail": AdaptiveLimit(30, Bottleneck.SERVICE)}},
-            {},
-            "concurrency-limit",
-            "is saturated",
-        ),
-        ({}, {"rate": 60_000}, "rate-limit", "60,000 per minute"),
-        ({"max_rate": {"mail": 0.5}}, {"rate": 100}, "rate-limit", "30 per minute"),
-        ({"limited": [("mail", "tenant:mail", 5)]}, {"tenant": 2}, "tenant-limit", "2 per tenant"),
-        ({"limited": [("mail", "", 5)]}, {}, "paused", "tenants"),
-        (
-            {
-                "limited": [("mail", "limit:smtp", 4), ("mail", "", 1)],
-                "limits": {"mail": [Limit("smtp", rate=9, per="day")]},
-            },
-            {},
-            "named-limit",
-            "limit:smtp (9 tasks per day)",
-        ),
-        ({"running": {"mail": 4}, "run_s": {"mail": 10.0}}, {"rate": 600, "total": 50}, "busy", "lane io-short"),
-        ({"counts": {"ordered": 5}}, {}, "order-key", "order key"),
-        ({"since_ms": NOW_MS - 100}, {}, "", ""),
-        ({"counts": {"waiting": 0}}, {"rate": 1}, "", ""),
+        ([(Cause.HANDLER_PAUSED, 5), (Cause.RATE_LIMIT, 0)], [], Cause.HANDLER_PAUSED),
+        ([(Cause.TENANT_PAUSED, 4), (Cause.NAMED_LIMIT, 0)], [], Cause.NAMED_LIMIT),
+        ([(Cause.TENANT_PAUSED, 4)], [], None),
+        ([(Cause.TENANT_LIMIT, 4), (Cause.BUSY, 0)], [], Cause.TENANT_LIMIT),
+        ([(Cause.TENANT_LIMIT, 2), (Cause.BUSY, 0)], [], Cause.BUSY),
+        ([(Cause.TENANT_LIMIT, 4)], [(Cause.FAILING_WORKERS, 0)], Cause.FAILING_WORKERS),
+        ([(Cause.BUSY, 0)], [(Cause.RATE_LIMIT, 0)], Cause.RATE_LIMIT),
+        ([(Cause.NO_HANDLER, 0)], [(Cause.BUSY, 0)], Cause.BUSY),
+        ([(Cause.NO_HANDLER, 0)], [(Cause.NO_WORKER, 0)], Cause.NO_WORKER),
+        ([(Cause.NO_HANDLER, 0)], [(Cause.NO_HANDLER, 0)], Cause.NO_HANDLER),
+        ([(Cause.NO_WORKER, 0)], [], None),
+        ([(Cause.ORDER, 5)], [(Cause.BUSY, 0)], Cause.ORDER),
     ],
 )
-def test_the_reason_names_what_holds_the_queue_back(news: Any, rules: Any, reason: str, words: str) -> None:
-    found = queue(node(0, 5, **news), **rules)
-    assert found.reason == reason
-    assert words in found.detail
+def test_the_reason_is_the_recorded_one_that_matters_most(owner: Any, other: Any, cause: Cause | None) -> None:
+    found = queue(node(0, 5, reasons=owner), node(1, reasons=other))
+    assert (found.reason, found.detail, found.limit) == (
+        (cause.queue_code, cause.name, "limit:x") if cause else ("",) * 3
+    )
+
+
+def test_busy_workers_are_no_reason_for_a_task_that_has_just_arrived() -> None:
+    assert queue(node(0, 5, since_ms=NOW_MS - 100, reasons=[(Cause.BUSY, 0)])).reason == ""
+
+
+def test_tasks_behind_an_order_key_wait_for_whatever_holds_back_the_first() -> None:
+    news = node(0, 5, counts={"ordered": 4}, reasons=[(Cause.ORDER, 4), (Cause.RATE_LIMIT, 0)])
+    assert queue(news).reason == "rate-limit"
+
+
+def test_a_retry_that_waits_for_its_check_is_counted_although_it_is_in_no_index() -> None:
+    found = queue(node(0, reasons=[(Cause.CHECK, 2)]))
+    assert (found.waiting, found.reason) == (2, "check")
+
+
+def test_a_cause_from_a_later_version_is_ignored() -> None:
+    status = encode_news(node(0, 5, reasons=[(Cause.BUSY, 0), (Cause.MEMORY, 0)])).replace(b"MEMORY", b"NEW", 1)
+    assert queue(decode_news(status)).reason == "busy"
 
 
 def test_tasks_of_a_new_handler_count_in_one_lane_with_one_estimate() -> None:
@@ -214,7 +216,12 @@ def test_an_invalid_cursor_is_refused(state: str, cursor: str) -> None:
 def test_messages_come_back_as_they_were_and_damaged_ones_are_ignored() -> None:
     query = Query.of("running", "mail", "ann", True, "0:7", 20)
     reply = Reply([3], [PartitionOffsets("3", [5, 9], True)], [8], [replace(task(1, 3), node="n1")], (0, 2))
-    for message in (query, reply):
+    for message in (
+        query,
+        reply,
+        Why(QueueId("mail", tenant="t"), 7),
+        reply._replace(reasons=(Reason(Cause.BUSY, "busy"),)),
+    ):
         assert decode_message(encode_message(7, message)) == (7, message)
     for data in (MAGIC, encode_message(7, reply)[:-3], encode_message(7, query._replace(state="other"))):
         assert decode_message(data) is None

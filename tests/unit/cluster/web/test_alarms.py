@@ -14,6 +14,7 @@ from quorate.cluster.values.views import (
     MachineView,
     NodeView,
     PeerView,
+    QueueView,
     WaitingView,
 )
 from quorate.cluster.web.alarms import Severity, alarms
@@ -81,11 +82,24 @@ def test_a_cluster_that_is_well_says_nothing() -> None:
     assert texts(said(NODE, NODE, NODE), lanes(running=1), None) == []
 
 
-def test_a_lane_stalls_when_work_waits_nothing_runs_and_nothing_is_paused() -> None:
-    [stall] = alarms(said(NODE), lanes(), None, (), NOW_MS)
-    assert (stall.level, stall.page) == (Severity.ERROR, "lanes")
-    assert "Lane cpu-long is stalled: 3 tasks are queued" in stall.text
-    assert texts(said(NODE), lanes(waits_s=5), None) == []
+@pytest.mark.parametrize(
+    ("reason", "waits_s", "level", "words"),
+    [
+        ("failing-workers", 5, Severity.ERROR, "handler mail: 3 tasks cannot start: the detail"),
+        ("memory", 5, Severity.ERROR, "the detail"),
+        ("no-worker", 90, Severity.WARNING, "the detail"),
+        ("", 90, Severity.WARNING, "stalled with 3 tasks, and no node reports a reason"),
+        ("", 5, None, ""),
+        *((reason, 9000, None, "") for reason in ("named-limit", "tenant-limit", "rate-limit", "paused", "busy")),
+    ],
+)
+def test_waiting_tasks_raise_an_alarm_only_for_a_reason_that_no_operator_has_chosen(reason, waits_s, level, words):
+    queue = QueueView(handler="mail", waiting=3, since_ms=NOW_MS - 1000 * waits_s, reason=reason, detail="the detail")
+    found = alarms(said(NODE), lanes(), None, (), NOW_MS, [queue])
+    assert [(one.level, words in one.text) for one in found] == ([(level, True)] if level else [])
+
+
+def test_a_paused_lane_is_a_notice() -> None:
     [pause] = alarms(said(NODE), lanes(paused=True), None, (), NOW_MS)
     assert pause.level is Severity.NOTICE
 
