@@ -66,24 +66,34 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running but not ready. Run `quorate doctor` for the reason."
 
-      # The lane has queued tasks, runs none, and is not paused. Short runs fall between scrapes, so starts count too.
-      - alert: QuorateLaneStalls
-        expr: >
-          min_over_time(sum by (job, namespace, lane) (quorate_lane_waiting_tasks)[2m:15s]) > 0
-          and max_over_time(sum by (job, namespace, lane) (quorate_lane_running_tasks)[2m:15s]) == 0
-          and max by (job, namespace, lane) (quorate_lane_paused) == 0
-          unless sum by (job, namespace, lane) (increase(quorate_lane_started_tasks_total[2m])) > 0
+      - alert: QuorateTasksCannotStart
+        expr: group by (job, namespace, handler, reason) (quorate_queue_blocked{reason=~"failing-workers|memory"})
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "Lane {{ $labels.lane }} has queued tasks but none is running. Run `quorate lanes --why` to see the scheduling decisions."
+          summary: "Tasks of handler {{ $labels.handler }} cannot start ({{ $labels.reason }}). Run `quorate queue counts` for the details."
 
+      # Tasks wait for no recorded reason, and none runs. Short runs fall between scrapes, so starts count too.
+      - alert: QuorateQueueStalls
+        expr: >
+          min_over_time(max by (job, namespace, handler) (quorate_queue_waiting_tasks)[2m:15s]) > 0
+          and max_over_time(max by (job, namespace, handler) (quorate_queue_running_tasks)[2m:15s]) == 0
+          unless group by (job, namespace, handler) (max_over_time(quorate_queue_blocked[2m]))
+          unless sum by (job, namespace, handler) (increase(quorate_tasks_started_total[2m])) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Handler {{ $labels.handler }} has queued tasks, but none starts and no node reports a reason. Run `quorate doctor`."
+
+      # Tasks that wait for a limit or a pause are intended to wait, and more workers would not start them.
       - alert: QuorateTasksWaitLong
-        expr: max by (job, namespace, lane) (quorate_lane_oldest_waiting_seconds) > 900
+        expr: >
+          max by (job, namespace, handler) (quorate_queue_oldest_waiting_seconds) > 900
+          and group by (job, namespace, handler) (max_over_time(quorate_queue_blocked{reason="busy"}[2m]))
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A task in lane {{ $labels.lane }} has been queued for {{ $value | humanizeDuration }}. Add workers, or find the handler that is filling the lane."
+          summary: "A task of handler {{ $labels.handler }} has waited for a worker for {{ $value | humanizeDuration }}. Add workers, or find the handler that is filling its lane."
 
       - alert: QuorateTasksAreParked
         expr: max by (job, namespace) (quorate_kafka_lag_tasks{lane="parked"}) > 0

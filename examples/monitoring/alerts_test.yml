@@ -100,35 +100,38 @@ tests:
             exp_annotations:
               summary: "n1 is running but not ready. Run `quorate doctor` for the reason."
 
-  - name: a lane is stalled when it has queued tasks, runs none, and is not paused
+  - name: a queue is stalled when tasks wait for no recorded reason and none runs
     interval: 15s
     input_series:
-      - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="cpu-long", instance="n1"}', values: '5x40'}
-      - {series: 'quorate_lane_running_tasks{job="quorate", lane="cpu-long", instance="n1"}', values: '0x40'}
-      - {series: 'quorate_lane_paused{job="quorate", lane="cpu-long", instance="n1"}', values: '0x40'}
-      - {series: 'quorate_lane_started_tasks_total{job="quorate", lane="cpu-long", instance="n1"}', values: '7x40'}
-      # A rate limit lets short tasks start, but no scrape finds one running.
-      - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="cpu-short", instance="n1"}', values: '5x40'}
-      - {series: 'quorate_lane_running_tasks{job="quorate", lane="cpu-short", instance="n1"}', values: '0x40'}
-      - {series: 'quorate_lane_paused{job="quorate", lane="cpu-short", instance="n1"}', values: '0x40'}
-      - {series: 'quorate_lane_started_tasks_total{job="quorate", lane="cpu-short", instance="n1"}', values: '0+2x40'}
-      - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="io-long", instance="n1"}', values: '5x40'}
-      - {series: 'quorate_lane_running_tasks{job="quorate", lane="io-long", instance="n1"}', values: '0x40'}
-      - {series: 'quorate_lane_paused{job="quorate", lane="io-long", instance="n1"}', values: '1x40'}
-      - {series: 'quorate_lane_waiting_tasks{job="quorate", lane="io-short", instance="n1"}', values: '5x40'}
-      - {series: 'quorate_lane_running_tasks{job="quorate", lane="io-short", instance="n1"}', values: '0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1 0 0 0 1'}
-      - {series: 'quorate_lane_paused{job="quorate", lane="io-short", instance="n1"}', values: '0x40'}
-      - {series: 'quorate_lane_waiting_tasks{job="quorate-b", lane="cpu-long", instance="n1"}', values: '5x40'}
-      - {series: 'quorate_lane_running_tasks{job="quorate-b", lane="cpu-long", instance="n1"}', values: '2x40'}
-      - {series: 'quorate_lane_paused{job="quorate-b", lane="cpu-long", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_queue_waiting_tasks{job="quorate", handler="stalled", instance="n1"}', values: '5x40'}
+      - {series: 'quorate_queue_running_tasks{job="quorate", handler="stalled", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_queue_waiting_tasks{job="quorate", handler="short", instance="n1"}', values: '5x40'}
+      - {series: 'quorate_queue_running_tasks{job="quorate", handler="short", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_queue_waiting_tasks{job="quorate", handler="limited", instance="n1"}', values: '5x40'}
+      - {series: 'quorate_queue_running_tasks{job="quorate", handler="limited", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_queue_waiting_tasks{job="quorate", handler="broken", instance="n1"}', values: '5x40'}
+      - {series: 'quorate_queue_running_tasks{job="quorate", handler="broken", instance="n1"}', values: '0x40'}
+      - {series: 'quorate_queue_waiting_tasks{job="quorate", handler="long", instance="n1"}', values: '5x40'}
+      - {series: 'quorate_queue_running_tasks{job="quorate", handler="long", instance="n1"}', values: '2x40'}
+      - {series: 'quorate_tasks_started_total{job="quorate", handler="stalled", instance="n1"}', values: '7x40'}
+      # Short tasks start, but no scrape finds one running.
+      - {series: 'quorate_tasks_started_total{job="quorate", handler="short", instance="n1"}', values: '0+2x40'}
+      - {series: 'quorate_queue_blocked{job="quorate", handler="limited", instance="n1", reason="named-limit", limit="limit:calls"}', values: '1x40'}
+      - {series: 'quorate_queue_blocked{job="quorate", handler="broken", instance="n1", reason="failing-workers"}', values: '1x40'}
     alert_rule_test:
-      - {alertname: QuorateLaneStalls, eval_time: 30s, exp_alerts: []}
-      - alertname: QuorateLaneStalls
+      - {alertname: QuorateQueueStalls, eval_time: 30s, exp_alerts: []}
+      - alertname: QuorateQueueStalls
         eval_time: 6m
         exp_alerts:
-          - exp_labels: {severity: critical, job: quorate, lane: cpu-long}
+          - exp_labels: {severity: critical, job: quorate, handler: stalled}
             exp_annotations:
-              summary: "Lane cpu-long has queued tasks but none is running. Run `quorate lanes --why` to see the scheduling decisions."
+              summary: "Handler stalled has queued tasks, but none starts and no node reports a reason. Run `quorate doctor`."
+      - alertname: QuorateTasksCannotStart
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: quorate, handler: broken, reason: failing-workers}
+            exp_annotations:
+              summary: "Tasks of handler broken cannot start (failing-workers). Run `quorate queue counts` for the details."
 
   - name: a problem with Kafka or a disk is reported once for the cluster
     interval: 1m
@@ -151,18 +154,21 @@ tests:
             exp_annotations:
               summary: "Kafka refuses or throttles some requests (transfer: QUOTA). Run `quorate status` for the remedy."
 
-  - name: a task waits for more than 15 minutes
+  - name: a task waits for a worker for more than 15 minutes
     interval: 1m
     input_series:
-      - {series: 'quorate_lane_oldest_waiting_seconds{job="quorate", lane="io-long", instance="n1"}', values: '0+60x30'}
+      - {series: 'quorate_queue_oldest_waiting_seconds{job="quorate", handler="mail", instance="n1"}', values: '0+60x30'}
+      - {series: 'quorate_queue_blocked{job="quorate", handler="mail", instance="n1", reason="busy"}', values: '1x30'}
+      - {series: 'quorate_queue_oldest_waiting_seconds{job="quorate", handler="limited", instance="n1"}', values: '0+60x30'}
+      - {series: 'quorate_queue_blocked{job="quorate", handler="limited", instance="n1", reason="named-limit"}', values: '1x30'}
     alert_rule_test:
       - {alertname: QuorateTasksWaitLong, eval_time: 15m, exp_alerts: []}
       - alertname: QuorateTasksWaitLong
         eval_time: 25m
         exp_alerts:
-          - exp_labels: {severity: warning, job: quorate, lane: io-long}
+          - exp_labels: {severity: warning, job: quorate, handler: mail}
             exp_annotations:
-              summary: "A task in lane io-long has been queued for 25m 0s. Add workers, or find the handler that is filling the lane."
+              summary: "A task of handler mail has waited for a worker for 25m 0s. Add workers, or find the handler that is filling its lane."
 
   - name: tasks pile up for a handler that no node has, and delayed tasks do not count
     interval: 1m

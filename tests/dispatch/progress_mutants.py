@@ -60,7 +60,7 @@ PROGRESS_MUTANTS = {
         (Limiting, "withholds", _nothing), IDLE, lambda _: quotas.crowded(0, 40)
     ),
     "a-borrower-forgets-a-queue-that-is-not-offered": Mutant(
-        (Borrower, "keep", _nothing), LATE, quotas.expensive_on_a_worker_node
+        (Borrower, "keep", _nothing), LATE, quotas.expensive_for_its_tenant
     ),
     "a-settling-task-holds-its-permit": Mutant(
         [(Delivery, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], IDLE, quotas.settling

@@ -138,6 +138,15 @@ def expensive_on_a_worker_node(seed: int) -> Scenario:
     )
 
 
+def expensive_for_its_tenant(seed: int) -> Scenario:
+    """Return a task on a non-voter that needs its tenant's whole limit, which cheap tasks on the voter keep in use."""
+    limit = Limit("seats", concurrency=4, weighted=True, scope="tenant")
+    submits = [Submit(PLAIN, number / 10, run_s=0.2 + number % 4 / 10, tenant="a") for number in range(80)]
+    submits += [Submit(SPECIAL, 1.5, cost=4, tenant="a", prompt_s=2.5)]
+    handlers = {name: {"limits": [limit]} for name in (PLAIN, SPECIAL)}
+    return Scenario(seed=seed, submits=submits, handlers=handlers, nodes=2, non_voters=1, slots=6, returns=0.0)
+
+
 def resumed(seed: int) -> Scenario:
     """Return a task that arrives while its tenant is paused."""
     submits, changes = [Submit(PLAIN, 1.0, tenant=HELD_TENANT)], [Change(0.5, "pause_tenant")]

@@ -84,7 +84,11 @@ def test_a_run_with_the_latest_arguments_follows_every_debounced_submit() -> Non
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize(
-    "draw", [limits.saturated, limits.expensive_among_cheap, limits.two_scarce_limits, limits.waiting_for_another]
+    "draw",
+    [
+        *(limits.saturated, limits.expensive_among_cheap, limits.two_scarce_limits, limits.waiting_for_another),
+        *(quotas.expensive_on_a_worker_node, quotas.expensive_for_its_tenant),
+    ],
 )
 def test_a_limit_is_used_fully_and_starves_no_task(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
     result = play(draw(seed))

@@ -152,7 +152,7 @@ def test_a_shared_rate_is_named_everywhere_and_survives_the_death_of_all_nodes(
     # Then
     await_reason(client, "spend", 1, "named-limit", "limit:daily")
     assert client.submit("unlimited").result(WITHIN_S) == "ran"
-    assert "it needs 2, and 9 are used" in " ".join(command(cluster, "explain", str(key)).split())
+    assert f"9 are used, and task {key} is next and needs 2" in " ".join(command(cluster, "explain", str(key)).split())
     [listed] = [one for one in client.limits().named if one.subject == "limit:daily"]
     assert (listed.value, listed.used, listed.handlers) == (10, 9, ("spend", "spend_too"))
     assert "10 units per day" in command(cluster, "limit", "list")

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.executor import Capacity
+from quorate.executor import Capacity, Obstacle, ObstacleKind
 from quorate.executor.capacity.admission import STARTING_TASKS_MAX
 from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.engine.intake import Intake
@@ -56,6 +56,27 @@ def test_runs_that_fail_immediately_have_less_room_until_they_succeed_again() ->
     assert desk.core.labels.batch_tasks("brief", "") == healthy_message
     desk.core.measured("brief", "", [], 100, desk.now)
     assert capacity(desk).room("brief") == healthy_room
+
+
+@pytest.mark.parametrize(
+    ("options", "limits", "obstacle"),
+    [
+        ({}, Limits(), Obstacle(ObstacleKind.SLOTS, detail="cpu-long")),
+        ({"max_running": 2}, Limits(handlers={"long": 5}), Obstacle(ObstacleKind.MAX_RUNNING, 2)),
+        ({"max_running": 5}, Limits(handlers={"long": 1}), Obstacle(ObstacleKind.HANDLER_LIMIT, 1)),
+        ({}, Limits(lanes={Lane.CPU_LONG: 1}), Obstacle(ObstacleKind.LANE_LIMIT, 1, "cpu-long")),
+        ({"max_rate": 0.5}, Limits(rates={"long": 9.0}), Obstacle(ObstacleKind.MAX_RATE, 0.5)),
+        ({"max_rate": 9.0}, Limits(rates={"long": 0.5}), Obstacle(ObstacleKind.RATE_LIMIT, 0.5)),
+        ({"max_running": 50, "max_rate": 1000.0}, Limits(), Obstacle(ObstacleKind.SLOTS, detail="cpu-long")),
+    ],
+)
+def test_the_obstacle_is_the_limit_that_is_reached_or_else_the_slots(options, limits, obstacle) -> None:
+    desk = desk_of(replace(LONG, **options))
+    tune(desk, limits)
+    assert capacity(desk).obstacle("long") is None
+    desk.offer("long", capacity(desk).room("long"))
+    assert (capacity(desk).room("long"), capacity(desk).obstacle("long")) == (0, obstacle)
+    assert capacity(desk).obstacle("unknown") == Obstacle(ObstacleKind.NOT_LOADED)
 
 
 def test_long_tasks_have_room_only_outside_the_reserve() -> None:

@@ -1,0 +1,104 @@
+"""`explain`, `queue counts`, `doctor` and the metrics of a real node show the same recorded reason."""
+
+from __future__ import annotations
+
+import urllib.request
+import uuid
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from quorate import Client, TaskState
+from quorate.cluster.local.local_cluster import LocalCluster
+from tests.integration.limits.test_named_limits import WITHIN_S, apis, command
+from tests.waiting import until, until_finished
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+
+HANDLERS = ("tests.integration.limits.reason_handlers",)
+
+
+@pytest.fixture(scope="module")
+def broken(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("model") / "broken"
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str, broken: Path) -> Iterator[LocalCluster]:
+    prefix = f"t{uuid.uuid4().hex[:12]}"
+    started = LocalCluster(tmp_path_factory.mktemp("reasons"), 1, HANDLERS, kafka=kafka, prefix=prefix, web=True)
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("QUORATE_TEST_BROKEN", str(broken))
+            started.up()
+        yield started
+    finally:
+        started.down()
+
+
+@pytest.fixture
+def client(cluster: LocalCluster) -> Iterator[Client]:
+    with Client(",".join(apis(cluster)), timeout_s=WITHIN_S) as connected:
+        yield connected
+
+
+def await_everywhere(cluster: LocalCluster, client: Client, handler: str, key: int, reason: str, words: str) -> str:
+    """Wait until all reports show the reason, and return what `explain` says."""
+
+    def is_counted() -> bool:
+        return any(
+            one.handler == handler and one.reason == reason and words in one.detail for one in client.queues().queues
+        )
+
+    def is_measured() -> bool:
+        with urllib.request.urlopen(
+            f"{cluster.describe()['nodes'][0]['web'].rstrip('/')}/metrics", timeout=WITHIN_S
+        ) as page:
+            lines = page.read().decode().splitlines()
+        return any(f'handler="{handler}"' in line and f'reason="{reason}"' in line for line in lines)
+
+    def explained() -> str:
+        text = " ".join(why.sentence for why in client.explain(key).whys)
+        return text if words in text else ""
+
+    until(is_counted, f"queue counts shows {words!r}")
+    until(is_measured, f"the metrics show {reason}")
+    return until(explained, f"explain says {words!r}")
+
+
+def last_unfinished(client: Client, keys: list[int], finished: int) -> int:
+    def left() -> list[int]:
+        return [status.key for status in client.statuses(keys) if status.state is not TaskState.DONE]
+
+    until(lambda: len(left()) == len(keys) - finished, f"{finished} tasks are done")
+    return left()[-1]
+
+
+def test_a_task_behind_max_rate_is_not_told_to_add_workers(cluster: LocalCluster, client: Client) -> None:
+    key = last_unfinished(client, list(client.submit_many("paced", [()] * 4).keys), 1)
+    said = await_everywhere(cluster, client, "paced", key, "rate-limit", "rate limit of 0.06 per minute on each node")
+    assert "add " not in said
+    assert "handler paced" not in command(cluster, "doctor")
+
+
+def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: LocalCluster, client: Client) -> None:
+    client.set_limit("limit:customer-calls/slow", 2)
+    key = last_unfinished(client, list(client.submit_many("call", [()] * 5, tenant="slow").keys), 2)
+    words = "limit:customer-calls/slow (2 tasks per hour for this tenant)"
+    assert "2 are used, so it cannot start before" in await_everywhere(
+        cluster, client, "call", key, "named-limit", words
+    )
+    assert "handler call" not in command(cluster, "doctor")
+
+
+def test_workers_that_cannot_start_are_reported_with_their_error(
+    cluster: LocalCluster, client: Client, broken: Path
+) -> None:
+    until_finished(client, [client.submit("embed").key])
+    broken.touch()
+    keys = list(client.submit_many("embed", [()] * 6).keys)
+    await_everywhere(cluster, client, "embed", keys[-1], "failing-workers", "the model file is damaged")
+    until(lambda: "error    handler embed" in command(cluster, "doctor"), "doctor reports the error")
+    broken.unlink()
+    until_finished(client, keys)
