@@ -7,6 +7,7 @@ Whatever holds a task back records a `Reason`, with the values in force. The nod
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
@@ -108,7 +109,8 @@ def deciding(by_node: Iterable[Sequence[Reason]]) -> list[Reason]:
     found |= {each for reasons in nodes for each in reasons if each.is_everywhere}
     if any(each.cause is not Cause.NO_HANDLER for each in found if each.cause.reach is Reach.ABSENT):
         found = {each for each in found if each.cause is not Cause.NO_HANDLER}
-    return sorted(found, key=lambda each: (each.cause.value, each.text))
+    # Several nodes can wait for one limit. The first in its line has the earliest time and the least to report.
+    return sorted(found, key=lambda each: (each.cause.value, each.until_ms or math.inf, len(each.text), each.text))
 
 
 def reason_to_row(reason: Reason) -> list[Any]:
