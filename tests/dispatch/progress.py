@@ -217,7 +217,8 @@ class Progress:
             case Cause.CHECK:
                 return any(self._is_settling(key, task) for key, task in queued.items() if task.handler == handler)
             case Cause.PROBATION:
-                return any(world.invariants.interruptions[key] >= 2 for key in queued)
+                deaths = world.invariants.interruptions
+                return any(count >= 2 and not world.invariants.is_finished(key) for key, count in deaths.items())
             case Cause.RATE_LIMIT:
                 rate = (tuned.rates or {}).get(handler) if reason.limit else declared.max_rate
                 return bool(rate) and f" {60 * rate:,g} per minute" in reason.text and self._was_called(handler)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 
 from quorate.cluster.node.dispatch.holds.hold import Hold
@@ -42,7 +43,8 @@ class InFlight(Hold):
     def __init__(self, node: NodeState) -> None:
         self._node = node
         self.tasks: Counter[str] = Counter()
-        self._bytes_left = 1  # how many more bytes of bodies the current round may deliver
+        self._bytes_max = sys.maxsize  # for the bodies of all tasks in flight
+        self._bytes_left = sys.maxsize  # how many more bytes of bodies the current round may deliver
         self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
 
     def reason(self, queue: QueueId) -> Reason | None:
@@ -60,8 +62,13 @@ class InFlight(Hold):
         if not self.tasks[queue.handler]:
             del self.tasks[queue.handler]
 
-    def begin_round(self, bytes_max: int) -> None:
-        self._bytes_left, self._bytes_taken = bytes_max, {}
+    def begin_round(self, bytes_free: int) -> None:
+        self._bytes_left, self._bytes_taken = bytes_free, {}
+        self._bytes_max = bytes_free + sum(self._node.held_bytes.values())
+
+    def poll(self, now: float, wall_ms: int) -> None:
+        """Follow the tasks that have arrived or ended since the round."""
+        self.begin_round(self._bytes_max - sum(self._node.held_bytes.values()))
 
     def took(self, handler: str, size_bytes: int) -> None:
         self._bytes_left -= size_bytes
