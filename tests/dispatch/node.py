@@ -132,8 +132,8 @@ class Node:
             or limiting._offered_until_s
             or list(limiting.claimed)
             or limiting.claimed.ready
-            or len(queues._pauses),
-            "filling": bool(queues._filling),
+            or len(queues._holds.pauses),
+            "filling": bool(queues._holds.filling),
             "reasons": queues.summary.reasons,
             "dispatcher": queues._dispatcher._queued,
         }

@@ -18,8 +18,8 @@ from collections.abc import Sequence
 
 from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
-from quorate.cluster.node.dispatch.holds.limiting import Limiting, envelope_or_none
-from quorate.cluster.node.dispatch.holds.this_node import InFlight
+from quorate.cluster.node.dispatch.holds.all_holds import Holds
+from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Ledger, NodeState, Permit, TierResult
 from quorate.cluster.node.dispatch.lender import Lender
@@ -37,7 +37,6 @@ class Delivery:
     """The last step of dispatching, for records from the index, from loans and from the delay tiers.
 
     Attributes:
-        in_flight: Counts the tasks in flight.
         out: The instructions that the caller has not taken yet.
     """
 
@@ -47,14 +46,14 @@ class Delivery:
         held: HeldRecords,
         borrower: Borrower,
         lender: Lender,
-        limiting: Limiting,
+        holds: Holds,
         sweep: Sweep,
         ledger: Ledger,
         node: NodeState,
     ) -> None:
         self._index, self._held, self._borrower, self._lender = index, held, borrower, lender
-        self._limiting, self._sweep, self._ledger, self._node = limiting, sweep, ledger, node
-        self.in_flight = InFlight(node)
+        self._limiting, self._sweep, self._ledger, self._node = holds.limiting, sweep, ledger, node
+        self._in_flight = holds.in_flight
         self.out: list[Instruction] = []
 
     def start(self, records: RawRecords, now: float, wall_ms: int) -> int:
@@ -149,7 +148,7 @@ class Delivery:
             if must_claim or queue.ordered:
                 records = records._replace(must_claim=True)
             self.count_suspects(records)
-            self.in_flight.count(queue, len(records.offsets))
+            self._in_flight.count(queue, len(records.offsets))
             self.out.append(Deliver(records, claims))
 
     def admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
@@ -210,7 +209,7 @@ class Delivery:
 
     def leave_flight(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         """Stop counting delivered records that were completed or given back, and forget their permits."""
-        self.in_flight.count(origin.queue, -len(offsets))
+        self._in_flight.count(origin.queue, -len(offsets))
         if self._node.permits:
             self._limiting.claimed.remove(origin, offsets)
             self._node.permits.settled(origin, offsets)

@@ -29,14 +29,8 @@ from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.held import HeldRecords
-from quorate.cluster.node.dispatch.holds.filling import Filling
-from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.holds.limiting import Limiting, envelope_or_none
-from quorate.cluster.node.dispatch.holds.pauses import Pauses
-from quorate.cluster.node.dispatch.holds.tally import Tally, local_reason
-from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX, Availability
-from quorate.cluster.node.dispatch.holds.turns import EARLIER_TASKS, Turns
-from quorate.cluster.node.dispatch.holds.workers import Workers
+from quorate.cluster.node.dispatch.holds.all_holds import Holds
+from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
@@ -48,7 +42,6 @@ from quorate.cluster.node.dispatch.instructions import (
     Revoke,
     Slots,
     TierResult,
-    Withdraw,
 )
 from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
 from quorate.cluster.node.dispatch.ordering import Ordering
@@ -61,7 +54,7 @@ from quorate.cluster.node.dispatch.upkeep import Upkeep
 from quorate.cluster.values.formats.envelope import keys_or_zeros
 from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, IndexSummary, QueueId
-from quorate.cluster.values.log.reasons import Reason, Waiting
+from quorate.cluster.values.log.reasons import Reason
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 
 BATCH_BYTES = 4 << 20
@@ -93,17 +86,12 @@ class TaskQueues:
         self._index = Index(cache_bytes)
         self._held = HeldRecords(ledger)  # the records that are held outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
-        self._filling = Filling(self._index, self._borrower, node)  # the batches that wait for more tasks
-        self._limiting = Limiting(self._index, self._borrower, ledger, node)  # the queues that wait for a limit
-        self._dispatcher = Dispatcher(self._limiting.has_tasks)
-        self._pauses = Pauses(self._index, node, self._limiting.has_tasks)
-        # A task must pass the gates at every step toward its start. The other holds decide when it is taken.
-        self._gates: tuple[Hold, ...] = self._pauses, Availability(node)
-        shared = *self._gates, self._filling, self._limiting  # the holds that may apply on every node
-        self._lender = Lender(self._index, ledger, node, shared)  # the loans to other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders)
-        self._turns = Turns(self._ordering, self._limiting.account, self._limiting.needs)
+        self._holds = holds = Holds(self._index, self._borrower, self._ordering, ledger, node)
+        self._limiting, self._in_flight, self._may_run = holds.limiting, holds.in_flight, holds.may_run
+        self._dispatcher = Dispatcher(self._limiting.has_tasks)
+        self._lender = Lender(self._index, ledger, node, holds.shared)  # the loans to other nodes
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
         # others to the end of their partition so that the committed offset can advance.
         self._sweep = Sweep(self._index, self._ordering, ledger, node, self._lender.is_busy)
@@ -112,11 +100,9 @@ class TaskQueues:
         # Reports the offsets to commit, hands partitions over, and builds `summary`.
         self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
         self._delivery = Delivery(
-            self._index, self._held, self._borrower, self._lender, self._limiting, self._sweep, ledger, node
+            self._index, self._held, self._borrower, self._lender, holds, self._sweep, ledger, node
         )
-        self._out, self._in_flight, self._workers = self._delivery.out, self._delivery.in_flight, Workers(node)
-        self._holds = *shared, self._turns, self._in_flight, self._workers
-        self._tally = Tally(self._index, shared, local=(self._in_flight, self._workers))
+        self._out = self._delivery.out
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()
         self.counters = self._sweep.counters
@@ -130,7 +116,7 @@ class TaskQueues:
         """Return how many tasks wait here or could be borrowed, by handler and kind."""
         waiting = self._index.waiting + self._borrower.offered()
         waiting.update(self._limiting.claimed.counts())
-        return self._limiting.startable(waiting, self._tally.held)
+        return self._limiting.startable(waiting, self._holds.tally.held)
 
     @property
     def waits_for_limits(self) -> bool:
@@ -144,9 +130,7 @@ class TaskQueues:
 
     def reasons(self, queue: QueueId, wall_ms: int) -> list[Reason]:
         """Return why this node would not start a task of the queue now. The task may be in any node's partition."""
-        found = [reason for hold in self._holds if (reason := hold.explain(queue, wall_ms)) is not None]
-        local = [reason for reason in found if not reason.is_everywhere]
-        return [reason for reason in found if reason.is_everywhere] + ([local_reason(local)] if local else [])
+        return self._holds.explain(queue, wall_ms)
 
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
@@ -161,7 +145,7 @@ class TaskQueues:
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
         polls = self._held.next_poll_s, self._lender.next_offer_s
-        due_times = *polls, *(hold.next_poll_s for hold in self._holds)
+        due_times = *polls, *self._holds.poll_times()
         return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
     def handle_log_event(
@@ -216,7 +200,7 @@ class TaskQueues:
         The others are returned in a `TierResult`, and go to the task topic.
         """
         queue, count = records.origin.queue, 0
-        must_wait = queue.ordered or self._limiting.applies_to(queue) or self._filling.applies_to(queue)
+        must_wait = queue.ordered or self._limiting.applies_to(queue) or self._holds.filling.applies_to(queue)
         if slots is not None and self._may_run(queue) and not must_wait:
             count = slots.room(queue.handler, queue.kind)
         if records.offsets[count:]:
@@ -281,7 +265,7 @@ class TaskQueues:
 
     def dispatch(self, slots: Slots, bytes_max: int, now: float, wall_ms: int) -> list[Instruction]:
         """Deliver or ask to borrow tasks to fill the free slots, with bodies of about `bytes_max` bytes at most."""
-        self._now, self._wall_ms, self._workers.slots = now, wall_ms, slots
+        self._now, self._wall_ms, self._holds.workers.slots = now, wall_ms, slots
         self._in_flight.begin_round(bytes_max)
         self._refresh_rules()
         # Keep slots free for tasks that are on their way: requested loans, loans whose bodies are being read, and
@@ -290,14 +274,14 @@ class TaskQueues:
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
         for records in (*self._rereads.loans(), *(take.records for take in self._limiting.account.takes())):
             slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
-        self._turns.serve(slots, self._may_run, self._take_local, wall_ms)
+        self._holds.turns.serve(slots, self._may_run, self._take_local, wall_ms)
         if self._limiting.waiters:
             self._limiting.serve(partial(self._take_in_turn, slots), now, wall_ms)
         self._wake()
         self._is_woken = False
         if self._limiting.claimed:
-            self._permit_claimed_tasks(slots)
-        self._dispatcher.run(slots, self._may_dispatch, self._take)
+            self._limiting.serve_claimed(slots, self._may_run, now, wall_ms)
+        self._dispatcher.run(slots, self._holds.may_dispatch, self._take)
         # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
         has_unreadable = (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting
         if has_unreadable and self._in_flight.tasks[UNREADABLE.handler] < UNREADABLE_BATCH:
@@ -319,11 +303,10 @@ class TaskQueues:
             self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
-        for peer, ask in self._turns.due_asks(now):
+        for peer, ask in self._holds.turns.due_asks(now):
             if not self._lender.has_lent(peer, ask.number):
                 self._lend(peer, ask, may_lend=is_connected and not self._node.is_paused(ask.queue), may_wait=False)
-        for hold in self._holds:
-            hold.poll(now, wall_ms)
+        self._holds.poll(now, wall_ms)
         for ask in self._borrower.expire(now):
             self._in_flight.count(ask.queue, -ask.tasks)
         self._lender.settle(now)
@@ -339,7 +322,7 @@ class TaskQueues:
         out += self._rereads.plan(now, may_sweep=may_sweep)
         out += self._borrower.report(now) + offers
         if not self._dispatcher:
-            self._workers.slots = None
+            self._holds.workers.slots = None
         return self._take_instructions()
 
     def _refresh_rules(self) -> None:
@@ -349,42 +332,20 @@ class TaskQueues:
         if (session := self._ledger.session or 0) != self._limiting.account.session:
             for take in self._limiting.open_session(session):
                 self._delivery.start_granted(take, 0, self._now, may_run=False)
-            self._withdraw(list(self._limiting.claimed))  # their claims have ended with the session
+            self._out += self._limiting.review_claimed(lambda _: False, self._wall_ms)  # their claims have ended
 
     def _review_queues(self) -> Iterator[int]:
         """Remove empty queues from the dispatcher, plan the sweeps and update `summary`. See `Review`."""
-        for record in self._limiting.claimed:
-            queue, envelope = record.origin.queue, envelope_or_none(record.values[0])
-            if self._limiting.is_over(queue, envelope, self._wall_ms) or not self._may_run(queue):
-                self._withdraw([record], has_expired=envelope is not None and 0 < envelope.expires_ms <= self._wall_ms)
-        for hold in self._holds:
-            yield from hold.review(self._wall_ms)
+        self._out += self._limiting.review_claimed(self._may_run, self._wall_ms)
+        yield from self._holds.review(self._wall_ms)
         self._wake()
         self._dispatcher.prune()
         self._lender.prune()
         if self._is_connected:
             yield from self._sweep.plan(self._now, self._wall_ms)
         summary = yield from self._upkeep.summary()
-        yield from self._tally.count(self._waiting_tasks(summary), self._other_queues(summary))
-        self.summary = replace(summary, reasons=self._tally.waiting)
+        self.summary = replace(summary, reasons=(yield from self._holds.reasons(summary)))
         self.counters["parked_waiting"] = sum(count.held for count in summary.counts)
-
-    def _waiting_tasks(self, summary: IndexSummary) -> Iterator[Waiting]:
-        """Yield the reasons of the tasks that wait outside their queues."""
-        for each in summary.counts:
-            if each.ordered:
-                reason = self._pauses.reason(QueueId(each.handler, each.kind)) or EARLIER_TASKS
-                yield Waiting(each.handler, reason, each.ordered)
-        yield from self._node.waiting_in_flight()
-        for record in self._limiting.claimed:
-            queue = record.origin.queue
-            if (awaited := self._limiting.reason(queue) or self._workers.reason(queue)) is not None:
-                yield Waiting(queue.handler, awaited, 1)
-
-    def _other_queues(self, summary: IndexSummary) -> list[QueueId]:
-        """Return the queues that are on offer, and one for each handler whose tasks may be queued in the executor."""
-        dispatched = (QueueId(each.handler, each.kind) for each in summary.counts if each.dispatched)
-        return [*dispatched, *map(QueueId, self._in_flight.tasks), *self._borrower.offered_queues()]
 
     def _wake(self) -> None:
         """Tell the dispatcher and the lender about the queues that may have become able to run."""
@@ -397,23 +358,13 @@ class TaskQueues:
                     self._is_woken = True
             woken.clear()
 
-    def _may_run(self, queue: QueueId) -> bool:
-        return not any(gate.reason(queue) for gate in self._gates)
-
-    def _may_dispatch(self, queue: QueueId) -> bool:
-        for hold in self._holds:  # noqa: SIM110 faster than any(), and called for every choice
-            if hold.blocks(queue):
-                return False
-        return True
-
     def _take(self, queue: QueueId, count: int) -> int:
         """Start or ask to borrow up to `count` tasks of a queue. Return how many, 0 or `DEFERRED`."""
         waiters = self._limiting.waiters
         was_waiting = (waiter := waiters.of(queue)) is not None and not waiter.is_proxy
-        for hold in self._holds:
-            count = count and hold.allow(queue, count, self._now, self._wall_ms)
+        count = self._holds.allow(queue, count, self._now, self._wall_ms)
         taken = count and self._take_or_borrow(queue, count)
-        self._filling.took(queue, taken)
+        self._holds.filling.took(queue, taken)
         return DEFERRED if not (taken or was_waiting) and waiters.of(queue) else taken
 
     def _take_in_turn(self, slots: Slots, queue: QueueId) -> bool | None:
@@ -421,35 +372,13 @@ class TaskQueues:
         is_claimed = queue in self._limiting.claimed
         if slots.room(queue.handler, queue.kind) <= 0 or (self._in_flight.blocks(queue) and not is_claimed):
             return None
-        if not (self._may_run(queue) and (self._permit_claimed(queue) if is_claimed else self._take(queue, 1) > 0)):
+        if not self._may_run(queue):
             return False
-        slots.reserve(queue.handler, queue.kind, 1)
-        return True
-
-    def _permit_claimed_tasks(self, slots: Slots) -> None:
-        """Request permits for the tasks that wait for them in flight. They go before those in the index."""
-        limiting = self._limiting
-        for queues in list(limiting.claimed.ready.values()):
-            while queues and not limiting.blocks(queue := next(iter(queues))):
-                if slots.room(queue.handler, queue.kind) <= 0:
-                    break
-                if self._may_run(queue) and self._permit_claimed(queue):
-                    slots.reserve(queue.handler, queue.kind, 1)
-                else:  # its waiter wakes it, or the review withdraws its tasks
-                    limiting.claimed.set_aside(queue)
-
-    def _permit_claimed(self, queue: QueueId) -> bool:
-        limiting, now, wall_ms = self._limiting, self._now, self._wall_ms
-        record = limiting.claimed.first(queue)
-        if not (limiting.allow(queue, 1, now, wall_ms) and limiting.request(record, now, wall_ms, is_claimed=True)):
-            return False
-        limiting.claimed.remove(record.origin, record.offsets)
-        return True
-
-    def _withdraw(self, records: Sequence[RawRecords], *, has_expired: bool = False) -> None:
-        for record in records:
-            self._limiting.claimed.remove(record.origin, record.offsets)
-            self._out.append(Withdraw(keys_or_zeros(record.keys), has_expired))
+        was_taken = (
+            self._limiting.request_claimed(queue, self._now, self._wall_ms) if is_claimed else self._take(queue, 1) > 0
+        )
+        slots.reserve(queue.handler, queue.kind, int(was_taken))
+        return was_taken
 
     def _take_or_borrow(self, queue: QueueId, count: int) -> int:
         taken = self._take_local(queue, count)
@@ -466,7 +395,7 @@ class TaskQueues:
         # A queue has a twin if only some of its tasks have an expiry time. Take from the twin with the older tasks.
         older_queue = self._index.oldest_variant(queue)
         bytes_max = max(1, min(BATCH_BYTES, self._in_flight.bytes_allowed(queue.handler)))
-        records, closing = self._turns.take(older_queue, count, bytes_max, self._now, self._wall_ms)
+        records, closing = self._holds.turns.take(older_queue, count, bytes_max, self._now, self._wall_ms)
         if records is None:
             return 0
         self._in_flight.took(queue.handler, sum(map(len, records.values)))
@@ -483,7 +412,7 @@ class TaskQueues:
             records, keys, _ = self._delivery.admit(records, is_lending=True)
             self._delivery.count_suspects(records)
             self.counters["passed_on"] += len(keys)
-        if may_wait and not keys and self._turns.postpones(peer, ask, self._now):
+        if may_wait and not keys and self._holds.turns.postpones(peer, ask, self._now):
             return
         self._out.append(self._lender.lend(peer, ask, records, keys, self._now, may_lend=may_lend))
 
@@ -502,7 +431,7 @@ class TaskQueues:
         )
         if ask is not None:
             self._in_flight.count(ask.queue, -ask.tasks)
-            self._filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
+            self._holds.filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
         if ask is None or not self._may_run(ask.queue):
             self._delivery.settle(origin, loan.offsets, is_finished=False)
         elif loan.values:

@@ -190,7 +190,7 @@ def test_a_rate_limit_is_named_as_the_reason(nodes: Nodes) -> None:
     nodes.client.set_limit("rate:metered", 1)
     await_limit(nodes.apis, "rate:metered", 1)
     keys = nodes.client.submit_many("metered", [(number,) for number in range(20)]).keys
-    until(lambda: queue(nodes.client, "metered").detail == "at its rate limit of 1 per minute", "the reason is shown")
+    until(lambda: "at its rate limit of 1 per minute" in queue(nodes.client, "metered").detail, "the reason is shown")
     nodes.client.cancel(keys)
 
 

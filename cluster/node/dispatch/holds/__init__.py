@@ -7,5 +7,5 @@
     turns.py      order keys and debounce keys
     workers.py    the executor's slots, limits, memory and failing workers
 
-`tally.py` collects the reasons for the node's status.
+`all_holds.py` lists them, and `tally.py` collects the reasons for the node's status.
 """

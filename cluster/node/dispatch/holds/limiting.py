@@ -26,7 +26,7 @@ from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.holds.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
+from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Slots, Withdraw
 from quorate.cluster.node.permits.account import Take
 from quorate.cluster.node.permits.limit_reasons import UPGRADE, detailed_reason, reason_of
 from quorate.cluster.node.permits.needs import Need, needs_of
@@ -183,6 +183,38 @@ class Limiting(Hold):
                             waiters.end(waiter)
             if not waiters.ready.get(handler, True):
                 del waiters.ready[handler]
+
+    def serve_claimed(self, slots: Slots, may_run: Callable[[QueueId], bool], now: float, wall_ms: int) -> None:
+        """Request permits for the tasks that wait for them in flight. They go before those in the index."""
+        for queues in list(self.claimed.ready.values()):
+            while queues and not self.blocks(queue := next(iter(queues))):
+                if slots.room(queue.handler, queue.kind) <= 0:
+                    break
+                if may_run(queue) and self.request_claimed(queue, now, wall_ms):
+                    slots.reserve(queue.handler, queue.kind, 1)
+                else:  # until its waiter or the review wakes it
+                    self.claimed.set_aside(queue)
+
+    def request_claimed(self, queue: QueueId, now: float, wall_ms: int) -> bool:
+        """Request the permit of the queue's first claimed task, and return whether it fits."""
+        record = self.claimed.first(queue)
+        if not (self.allow(queue, 1, now, wall_ms) and self.request(record, now, wall_ms, is_claimed=True)):
+            return False
+        self.claimed.remove(record.origin, record.offsets)
+        return True
+
+    def review_claimed(self, may_run: Callable[[QueueId], bool], wall_ms: int) -> list[Withdraw]:
+        """Withdraw the claimed tasks that cannot run here any more."""
+        withdrawn = []
+        for record in self.claimed:
+            queue, envelope = record.origin.queue, envelope_or_none(record.values[0])
+            if self.is_over(queue, envelope, wall_ms) or not may_run(queue):
+                self.claimed.remove(record.origin, record.offsets)
+                has_expired = envelope is not None and 0 < envelope.expires_ms <= wall_ms
+                withdrawn.append(Withdraw(keys_or_zeros(record.keys), has_expired))
+            elif self.waiters.of(queue) is None:
+                self.claimed.wake(queue)
+        return withdrawn
 
     def needed_no_permit(self, queue: QueueId) -> None:
         """Give up the turn of the queue's waiter, because the records that were taken for it needed no permit."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Generator, Iterable, Iterator, Sequence
 
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index import Index
@@ -12,21 +12,19 @@ from quorate.cluster.values.log.reasons import Reach, Reason, Waiting
 
 
 class Tally:
-    """The result of the last `count`.
+    """Counts the waiting tasks by reason.
 
     A reason of `shared` may hold on every node. Those of `local` hold only here, and are the same for all tenants.
 
     Attributes:
-        waiting: The reasons by handler.
-        held: How many tasks in the index no node may start, by handler and kind.
+        held: How many tasks in the index no node may start, by handler and kind, as of the last `count`.
     """
 
     def __init__(self, index: Index, shared: Sequence[Hold], local: Sequence[Hold]) -> None:
         self._index, self._shared, self._local = index, shared, local
-        self.waiting: Sequence[Waiting] = ()
         self.held: Counter[tuple[str, str]] = Counter()
 
-    def count(self, counted: Iterable[Waiting], others: Iterable[QueueId]) -> Iterator[int]:
+    def count(self, counted: Iterable[Waiting], others: Iterable[QueueId]) -> Generator[int, None, list[Waiting]]:
         """Ask the holds about every queue. This is a part of the `Review`.
 
         Args:
@@ -53,8 +51,8 @@ class Tally:
             if reasons:
                 tasks_by_reason[queue.handler, local_reason(reasons)] += 0
             yield 1
-        self.waiting = [Waiting(handler, reason, tasks) for (handler, reason), tasks in tasks_by_reason.items()]
         self.held = held
+        return [Waiting(handler, reason, tasks) for (handler, reason), tasks in tasks_by_reason.items()]
 
 
 def local_reason(reasons: Sequence[Reason]) -> Reason:
