@@ -143,7 +143,7 @@ class TasksInFlight:
         self._driver.ended(outcomes, now)
 
     def awaiting_permits(self) -> list[RawRecords]:
-        """Refund the permits of tasks that have begun to wait, and return the tasks that now need one."""
+        """Refund the permits of tasks that have started waiting for their check, and return the tasks that need one."""
         records: list[Record] = []
         for change in self._driver.permit_changes:
             if isinstance(change, ReturnPermits):

@@ -59,12 +59,14 @@ class Account:
 
     Attributes:
         session: The session, or 0 before the node has one.
+        wall_ms: The wall-clock time of the last `tick`.
         changed: The subjects in which this node has freed units. The caller clears it.
         waiters: The numbers of this node's waiters. The places of any others are being removed.
     """
 
     def __init__(self, table: PermitsTable) -> None:
         self.table, self.clock, self.session = table, table.clock, 0
+        self.wall_ms = 0
         self.changed: set[str] = set()
         self.waiters: set[int] = set()
         self._numbers = count(1)
@@ -94,6 +96,7 @@ class Account:
 
     def tick(self, now: float, wall_ms: int) -> None:
         """Advance the rate clock. Call this before any other method is given this `wall_ms`."""
+        self.wall_ms = wall_ms
         if self.clock.tick(now, wall_ms, max(self.table.newest_ms, self.table.pauses.newest_ms)):
             self.request_upkeep()
 

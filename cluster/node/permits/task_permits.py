@@ -77,10 +77,12 @@ class TaskPermits:
             permit.needs, permit.is_missing = (), True
 
     def may_start(self, task: Task) -> bool:
-        """Return False if the task's permit is missing, was already used, or belongs to a closed session."""
+        """Return False if the task's permit is missing, used or from a closed session, or a limit of it is paused."""
         permit = self._permits.get(task.key)
         if permit is None:
             return True
+        if any(self.account.closed_until_ms(need, self.account.wall_ms) for need in permit.needs):
+            return False
         is_unused = not (permit.has_run or permit.is_missing)
         return is_unused and permit.session == self.account.session and task.lease in (0, permit.session)
 

@@ -18,6 +18,7 @@ from quorate.cluster.values.configuration.api_roles import Role, needed_role
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.consensus import CommandRefused
 from quorate.consensus.transport.handshake import PROTOCOL_MAX
+from quorate.executor import Task
 from tests.dispatch.one_node import OneNode
 from tests.unit.cluster.dispatch.test_permits import A, granted, limited_node
 
@@ -98,6 +99,14 @@ def test_a_paused_tenant_of_a_limit_delays_no_other_and_starts_when_it_is_resume
     assert [each.records.origin.queue.tenant for each in granted(node, 5) + granted(node, 5)] == ["other"]
     apply(node, resume("limit:paused-seats/acme", 0))
     assert [each.records.origin.queue.tenant for each in granted(node, 5)] == [ACME]
+
+
+def test_a_task_that_has_its_permit_does_not_start_once_its_limit_is_paused() -> None:
+    node, task = limited_node(Limit("api", rate=5, per="hour")), Task(1, 1, 1, "a", b"")
+    node.submit(A)
+    assert (len(granted(node, 1)), node.state.permits.may_start(task)) == (1, True)
+    apply(node, pause("limit:api", None, "ann", node.time[1]))
+    assert not node.state.permits.may_start(task)
 
 
 def test_a_handlers_token_may_pause_a_limit_only_for_a_given_time() -> None:
