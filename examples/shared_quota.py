@@ -120,7 +120,7 @@ def main() -> int:
                 time.sleep(max(0.0, min(service.first_s, deadline) + 60 * options.minutes - time.monotonic()))
                 used = service.tokens
                 for queue in client.queues().queues:
-                    print(f"{queue.handler}: {queue.waiting} tasks are {queue.detail}")
+                    print(f"{queue.handler}: {queue.waiting} tasks are queued: {queue.detail}")
         finally:
             cluster.down()
     print(f"used {used:,} of {quota:,} tokens ({used / quota:.1%}); requests refused with 429: {service.refused}")

@@ -42,7 +42,7 @@ def detailed_reason(
     if waiter is not None and waiter.task is not None and need.limit.weighted:
         text += f", and task {waiter.task.key} is next and needs {units:,}"
     until_ms = account.free_at_ms(need, units - free, wall_ms) if units > free else None
-    return reason._replace(text=text, until_ms=until_ms or 0)
+    return reason._replace(text=text, until_ms=until_ms or 0, ahead=max(0, reserved))
 
 
 @lru_cache(1000)

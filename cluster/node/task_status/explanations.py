@@ -232,7 +232,10 @@ class Explanations:
         tenants = {*limits.paused_tenants(), *limits.purged_tenants()}
         own_tenant = [f"tenant:{name}" for name in tenants if tenant_digest(name) == facts.tenant]
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
-        if (place := facts.in_executor) is not None and place.lane is not None:
+        place = facts.in_executor
+        if place is None and facts.envelope is not None and handler in self._executor.handlers:
+            place = self._executor.place(key, handler, facts.envelope.kind)  # it has the lane even without the task
+        if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
         doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(

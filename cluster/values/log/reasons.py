@@ -7,7 +7,6 @@ Whatever holds a task back records a `Reason`, with the values in force. The nod
 from __future__ import annotations
 
 import enum
-import math
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
@@ -73,12 +72,14 @@ class Reason(NamedTuple):
         text: A clause for people, with the values in force.
         limit: The subject with which an operator changes the limit, such as "limit:tokens", or "".
         until_ms: The wall-clock time before which the reason cannot end by itself, or 0 if that is unknown.
+        ahead: The units of the limit that are reserved before those of the reporting node.
     """
 
     cause: Cause
     text: str
     limit: str = ""
     until_ms: int = 0
+    ahead: int = 0
 
     @property
     def is_everywhere(self) -> bool:
@@ -109,16 +110,15 @@ def deciding(by_node: Iterable[Sequence[Reason]]) -> list[Reason]:
     found |= {each for reasons in nodes for each in reasons if each.is_everywhere}
     if any(each.cause is not Cause.NO_HANDLER for each in found if each.cause.reach is Reach.ABSENT):
         found = {each for each in found if each.cause is not Cause.NO_HANDLER}
-    # Several nodes can wait for one limit. The first in its line has the earliest time and the least to report.
-    return sorted(found, key=lambda each: (each.cause.value, each.until_ms or math.inf, len(each.text), each.text))
+    return sorted(found, key=lambda each: (each.cause.value, each.ahead, each.text))
 
 
 def reason_to_row(reason: Reason) -> list[Any]:
-    return [reason.cause.name, reason.text[:TEXT_CHARACTERS_MAX], reason.limit, reason.until_ms]
+    return [reason.cause.name, reason.text[:TEXT_CHARACTERS_MAX], reason.limit, reason.until_ms, reason.ahead]
 
 
 def reason_from_row(row: Sequence[Any]) -> Reason | None:
     """Return None for a cause that a later version has added. Raises `ValueError` or `TypeError` if it is damaged."""
-    name, text, limit, until_ms, *_ = row
+    name, text, limit, until_ms, ahead, *_ = row
     cause = Cause.__members__.get(name)
-    return None if cause is None else Reason(cause, str(text), str(limit), int(until_ms))
+    return None if cause is None else Reason(cause, str(text), str(limit), int(until_ms), int(ahead))
