@@ -97,10 +97,9 @@ proto: $(VENV)/.installed
 	@$(BIN)/python -m grpc_tools.protoc -I. --python_out=build/proto --pyi_out=build/proto --grpc_python_out=build/proto \
 		cluster/rpc/quorate.proto executor/rpc/workers.proto
 	@sed -i -E "s/^from (cluster|executor)\.rpc import/from quorate.\1.rpc import/; s/, '(cluster|executor)\.rpc\./, 'quorate.\1.rpc./" build/proto/*/rpc/*.py
-	@sed -i "s/^from quorate.executor.rpc import/from quorate.executor.remote_workers import/" build/proto/executor/rpc/*.py
 	@sed -i '/ as _runtime_version$$/d; /^_runtime_version\./,/^)$$/d' build/proto/*/rpc/*_pb2.py
 	@sed -i '/^import warnings$$/d; /^GRPC_GENERATED_VERSION/,/^    )$$/d' build/proto/*/rpc/*_pb2_grpc.py
-	@cp build/proto/cluster/rpc/* cluster/rpc/ && cp build/proto/executor/rpc/* executor/remote_workers/
+	@cp build/proto/cluster/rpc/* cluster/rpc/ && cp build/proto/executor/rpc/* executor/rpc/
 
 # Take the screenshot of the web UI in headless Chromium. Takes about five minutes.
 pictures: $(VENV)/.installed
@@ -109,7 +108,7 @@ pictures: $(VENV)/.installed
 # Build the jar of the Java API that ships with the executor. A test checks that it matches its source.
 java:
 	@cd java && mvn --quiet --batch-mode clean package
-	@cp java/target/quorate.jar executor/languages/quorate.jar
+	@cp java/target/quorate.jar executor/running/languages/quorate.jar
 
 # Run the benchmarks, in about half an hour on a quiet machine. ARGS=--full takes hours; ARGS='--only submit latency' runs a subset.
 bench: $(VENV)/.installed

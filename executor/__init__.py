@@ -11,20 +11,14 @@
 - A *lease* is a numbered, time-limited permission to run tasks that must not run on two nodes concurrently.
 - The *owner thread* runs the executor's main loop. The *fork server* is a helper process that forks the workers.
 
+The code has four groups, and the docstring of each says where to start reading: `handlers/` for handler authors,
+`scheduling/`, `running/`, and the main loop in `engine/`. They share the types in `values/`.
+
 `Executor` is imported on first use, so that handler modules and clients start without loading the scheduler.
 """
 
 from typing import TYPE_CHECKING, Any
 
-from quorate.executor.capacity.admission import Capacity
-from quorate.executor.context import Context
-from quorate.executor.encoding.payload import (
-    PAYLOAD_BYTES_MAX,
-    decode_arguments,
-    decode_value,
-    encode_arguments,
-    encode_value,
-)
 from quorate.executor.engine.source_versions import SourceState, SourceStatistics
 from quorate.executor.errors import (
     ExecutorError,
@@ -41,18 +35,28 @@ from quorate.executor.errors import (
     TaskTimedOut,
     TimeLimitExceeded,
 )
-from quorate.executor.failure import Failure
 from quorate.executor.handlers.batch import Batch
 from quorate.executor.handlers.call import Call
+from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.declaration import Handler
+from quorate.executor.handlers.failure import Failure
 from quorate.executor.handlers.guarantee import CheckTerms, CheckWhen, Guarantee
 from quorate.executor.handlers.hooks import on_failure, on_worker_start, on_worker_stop
 from quorate.executor.handlers.limit import Limit
 from quorate.executor.handlers.registry import handler
 from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
-from quorate.executor.languages.find_java import find_java
 from quorate.executor.retries import Again, GiveUp, Retry, decide, fault_of
-from quorate.executor.stats import (
+from quorate.executor.running.languages.find_java import find_java
+from quorate.executor.running.submission import TaskFuture
+from quorate.executor.scheduling.capacity.admission import Capacity
+from quorate.executor.values.encoding.payload import (
+    PAYLOAD_BYTES_MAX,
+    decode_arguments,
+    decode_value,
+    encode_arguments,
+    encode_value,
+)
+from quorate.executor.values.stats import (
     AdaptiveLimit,
     Bottleneck,
     ExecutorStatistics,
@@ -64,8 +68,7 @@ from quorate.executor.stats import (
     RunnerStatistics,
     TaskPlace,
 )
-from quorate.executor.submission import TaskFuture
-from quorate.executor.task import (
+from quorate.executor.values.task import (
     Answer,
     CheckResult,
     Fault,
@@ -82,10 +85,10 @@ from quorate.executor.task import (
     Status,
     Task,
 )
-from quorate.executor.typed_values.conversion import convert
+from quorate.executor.values.typed_values.conversion import convert
 
 if TYPE_CHECKING:
-    from quorate.executor.executor import Executor
+    from quorate.executor.engine.executor import Executor
 
 __all__ = [
     "PAYLOAD_BYTES_MAX",
@@ -168,7 +171,7 @@ def __getattr__(name: str) -> Any:
     """Import `Executor` on first use (PEP 562)."""
     if name != "Executor":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from quorate.executor.executor import Executor
+    from quorate.executor.engine.executor import Executor
 
     globals()[name] = Executor
     return Executor

@@ -28,9 +28,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.executor.encoding.fields import from_fields, to_fields
 from quorate.executor.errors import HandlerError, TaskDied, TaskTimedOut, TimeLimitExceeded
-from quorate.executor.task import Fault, Outcome, Status
+from quorate.executor.values.encoding.fields import from_fields, to_fields
+from quorate.executor.values.task import Fault, Outcome, Status
 
 ATTEMPTS_MAX = 1_000_000
 AFTER_MAX_S = 366 * 86_400.0  # the longest delay before a retry

@@ -26,21 +26,21 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Any
 
-from quorate.executor.annotations import signature_of
-from quorate.executor.context import Context
-from quorate.executor.encoding.payload import decode_value, encode_value
 from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.annotated_parameters import encode_for
+from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
-from quorate.executor.task import Answer, CheckResult, Progress, Sample
-from quorate.executor.worker_process.call_here import call_here
-from quorate.executor.worker_process.calls import HandlerCall, InvalidCall, require_finished
-from quorate.executor.worker_process.check_call import check_as_handler
-from quorate.executor.worker_process.reporting.batch_outcomes import batch_results
-from quorate.executor.worker_process.reporting.meter import Meter
-from quorate.executor.worker_process.reporting.output import Capture, Output
-from quorate.executor.worker_process.reporting.task_log import TaskLog
+from quorate.executor.running.worker_process.call_here import call_here
+from quorate.executor.running.worker_process.calls import HandlerCall, InvalidCall, require_finished
+from quorate.executor.running.worker_process.check_call import check_as_handler
+from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results
+from quorate.executor.running.worker_process.reporting.meter import Meter
+from quorate.executor.running.worker_process.reporting.output import Capture, Output
+from quorate.executor.running.worker_process.reporting.task_log import TaskLog
+from quorate.executor.values.annotations import signature_of
+from quorate.executor.values.encoding.payload import decode_value, encode_value
+from quorate.executor.values.task import Answer, CheckResult, Progress, Sample
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

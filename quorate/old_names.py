@@ -16,8 +16,6 @@ MOVED = {  # modules of 0.1 that have moved
     "cluster.errors": "quorate.cluster.values.errors",
     "cluster.settings": "quorate.cluster.values.settings",
     "cluster.views": "quorate.cluster.values.views",
-    "executor.rpc.workers_pb2": "quorate.executor.remote_workers.workers_pb2",
-    "executor.rpc.workers_pb2_grpc": "quorate.executor.remote_workers.workers_pb2_grpc",
 }
 
 

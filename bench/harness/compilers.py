@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 
 from quorate.executor import Source, of_jars, of_libraries
-from quorate.executor.languages import java, native
+from quorate.executor.running.languages import java, native
 
 COMPILE_S = 90.0
 STRICT_C = ("-std=c99", "-D_POSIX_C_SOURCE=200809L", "-Wall", "-Wextra", "-Wpedantic", "-Werror")

@@ -32,7 +32,7 @@ from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
 from bench.workloads.catalog import CORES, MEMORY_MB, MIXED_S, WORKLOADS, Workload
 from quorate.cluster.local.free_ports import free_ports
-from quorate.executor.worker_process.process_tree import resident_bytes
+from quorate.executor.running.worker_process.process_tree import resident_bytes
 
 WARM_UP_S = 10.0
 SAMPLE_S = 0.1  # also the interval between short tasks

@@ -8,8 +8,8 @@ from __future__ import annotations
 from dataclasses import KW_ONLY, dataclass
 
 from bench.handlers.real_handlers import PROGRAM_MB
-from quorate.executor.capacity.pressure import MEMORY_SHARE_LOW
-from quorate.executor.system.gauges import cores
+from quorate.executor.running.system.gauges import cores
+from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_LOW
 
 CORES = cores()
 MEMORY_MB = 10_000

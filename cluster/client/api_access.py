@@ -12,7 +12,7 @@ from quorate.cluster.values.configuration.local_node_access import LocalNodeAcce
 from quorate.cluster.values.errors import SettingsError
 
 if TYPE_CHECKING:
-    from quorate.executor.remote_workers.access import Access
+    from quorate.executor.running.remote_workers.access import Access
 
 
 def api_access(
@@ -39,7 +39,7 @@ def _access(token: str, ca: str | Path, certificate: str | Path) -> Access | Non
     if not (token or ca or certificate):
         return None
     from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
-    from quorate.executor.remote_workers.access import Access
+    from quorate.executor.running.remote_workers.access import Access
 
     access = Access(
         ca=Path(ca) if ca else None,

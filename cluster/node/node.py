@@ -35,7 +35,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee, Outcome
 from quorate.executor.errors import needs_linux
-from quorate.executor.task import LogForm
+from quorate.executor.values.task import LogForm
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05

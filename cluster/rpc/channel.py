@@ -23,10 +23,10 @@ from quorate.cluster.rpc import quorate_pb2_grpc, wire
 from quorate.cluster.rpc.caller_errors import error_of
 from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.values.errors import Unavailable
-from quorate.executor.remote_workers.keepalive import CLIENT_KEEPALIVE
+from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE
 
 if TYPE_CHECKING:
-    from quorate.executor.remote_workers.access import Access
+    from quorate.executor.running.remote_workers.access import Access
 
 OPTIONS = [
     ("grpc.max_receive_message_length", wire.MESSAGE_BYTES_MAX),

@@ -16,9 +16,9 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 from quorate.executor.errors import ExecutorError
-from quorate.executor.remote_workers.renewed_credentials import RenewedCredentials
-from quorate.executor.system.loopback import is_loopback
-from quorate.executor.text.text_files import UnreadableFile, read_text_file
+from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials
+from quorate.executor.running.system.loopback import is_loopback
+from quorate.executor.values.text.text_files import UnreadableFile, read_text_file
 
 SCHEME = "Bearer "
 METHOD_PREFIX = "/quorate.v1.Quorate/"

@@ -26,10 +26,7 @@ EXCEPTIONS = "exceptions.md"
 # File -> title, and the import paths or defining modules that it covers. An object goes to the first page that matches.
 PAGES = {
     "api-client.md": ("Client API", ("quorate.cluster.client", "quorate.cluster.values.task")),
-    "api-handlers.md": (
-        "Handler API",
-        tuple(f"quorate.executor.{name}" for name in ("handlers", "context", "retries", "failure")),
-    ),
+    "api-handlers.md": ("Handler API", ("quorate.executor.handlers", "quorate.executor.retries")),
     "api-checks.md": ("Checks API", ("quorate.checks", "quorate.executor.checks")),
     "api-testing.md": ("Testing API", ("quorate.testing", "quorate.cluster.testing")),
     "api-outbox.md": ("Outbox API", ("quorate.outbox", "quorate.cluster.outbox")),

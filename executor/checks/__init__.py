@@ -18,7 +18,7 @@ from quorate.executor.checks.callback_check import as_check
 from quorate.executor.checks.file_check import FileCheck as file
 from quorate.executor.checks.sql_check import SqlCheck as sql
 from quorate.executor.errors import AlreadyMarked
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.values.task import Answer, CheckResult
 
 if TYPE_CHECKING:
     from quorate.executor.checks.email_check import EmailCheck as email

@@ -11,9 +11,9 @@ import math
 from collections.abc import Awaitable
 from typing import Any, Protocol, runtime_checkable
 
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.task import Answer, CheckResult
 
 CheckReturn = CheckResult | Answer | bool | None
 

@@ -13,8 +13,8 @@ from typing import Any
 from quorate.executor.checks.answer import Check, CheckReturn, read_answer
 from quorate.executor.checks.callback_check import CallbackCheck
 from quorate.executor.checks.unknown_answer import unknown, without_secrets
-from quorate.executor.context import Context
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.task import Answer, CheckResult
 
 
 def ask(

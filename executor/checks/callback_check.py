@@ -11,10 +11,10 @@ import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from quorate.executor.annotations import signature_of
 from quorate.executor.checks.answer import Check, CheckReturn, validate_settle_time
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError, HandlerLoadError
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.annotations import signature_of
 
 SETTLE_S = 60.0  # enough for a service that shows an accepted request within a minute
 

@@ -20,9 +20,9 @@ from quorate.executor.checks.answer import require_timeout, validate_settle_time
 from quorate.executor.checks.deadline import Deadline
 from quorate.executor.checks.identity import public_identity, require_scope
 from quorate.executor.checks.unknown_answer import unknown
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.task import Answer, CheckResult
 
 SETTLE_S = 120.0  # time for a sent message to reach the mailbox; a busy or greylisting server can take minutes
 TIMEOUT_S = 20.0

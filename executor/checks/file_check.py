@@ -20,9 +20,9 @@ from typing import BinaryIO
 
 from quorate.executor.checks.identity import identity, require_scope
 from quorate.executor.checks.unknown_answer import unknown
-from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked, HandlerError
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.task import Answer, CheckResult
 
 ATTEMPTS_CLEANED_MAX = 100  # how many earlier attempts `open` removes leftover temporary files for
 

@@ -13,9 +13,9 @@ from quorate.executor.checks.answer import CheckReturn, read_answer, require_tim
 from quorate.executor.checks.deadline import Deadline
 from quorate.executor.checks.identity import public_identity, require_scope
 from quorate.executor.checks.unknown_answer import unknown, without_secrets
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.task import Answer, CheckResult
 
 HEADER = "Idempotency-Key"
 TIMEOUT_S = 10.0

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
+from quorate.executor.handlers.context import Context
 
 # These characters need no quoting in SQL, file names, URLs, headers or Message-IDs.
 _SCOPE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._]{0,63}\Z")

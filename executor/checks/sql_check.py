@@ -12,9 +12,9 @@ from typing import Any
 
 from quorate.executor.checks.sql_text import TABLE, SqlText, is_duplicate, is_sqlite, require_transaction
 from quorate.executor.checks.unknown_answer import unknown
-from quorate.executor.context import Context
 from quorate.executor.errors import AlreadyMarked
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.handlers.context import Context
+from quorate.executor.values.task import Answer, CheckResult
 
 
 class SqlCheck:

@@ -14,8 +14,8 @@ import re
 from typing import Any
 
 from quorate.executor.checks.identity import require_scope
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
+from quorate.executor.handlers.context import Context
 
 TABLE = "quorate_marks"
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable
 from urllib.parse import quote, quote_plus
 
-from quorate.executor.task import Answer, CheckResult
+from quorate.executor.values.task import Answer, CheckResult
 
 WHY_CHARS_MAX = 300
 _READ_CHARS_MAX = 4_000  # bounds the text that the patterns below are run on

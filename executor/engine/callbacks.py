@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from quorate.executor.task import Label, Outcome, Progress
+from quorate.executor.values.task import Label, Outcome, Progress
 
 log = logging.getLogger(__name__)
 

@@ -9,11 +9,11 @@ dropped, because database drivers often put passwords in them.
 
 from __future__ import annotations
 
-from quorate.executor.encoding.payload import decode_value
 from quorate.executor.errors import PayloadError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import check_name
-from quorate.executor.task import Answer, CheckResult, Outcome, Status
+from quorate.executor.values.encoding.payload import decode_value
+from quorate.executor.values.task import Answer, CheckResult, Outcome, Status
 
 
 def check_outcome(outcome: Outcome, name: str, declared: Handler | None) -> Outcome:

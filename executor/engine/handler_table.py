@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.handlers.source import Source
-from quorate.executor.submission import SubmittedFunction
-from quorate.executor.task import Status, Task
+from quorate.executor.running.submission import SubmittedFunction
+from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
+from quorate.executor.values.task import Status, Task
 
 NAMES_SHOWN_MAX = 20
 

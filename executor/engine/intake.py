@@ -24,11 +24,11 @@ from concurrent.futures import Future, wait
 from operator import itemgetter
 from typing import TypeVar
 
-from quorate.executor.capacity.admission import Capacity
-from quorate.executor.capacity.snapshot import HandlerKind, Profile, Snapshot
 from quorate.executor.errors import ExecutorError, ExecutorFull, ExecutorStopped
 from quorate.executor.handlers.guarantee import check_name
-from quorate.executor.task import Lane, Task
+from quorate.executor.scheduling.capacity.admission import Capacity
+from quorate.executor.scheduling.capacity.snapshot import HandlerKind, Profile, Snapshot
+from quorate.executor.values.task import Lane, Task
 
 HELD_TASKS_MAX = 20_000
 COMMANDS_MAX = 10_000

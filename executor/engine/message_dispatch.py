@@ -11,10 +11,9 @@ from __future__ import annotations
 
 from typing import assert_never
 
-from quorate.executor.capacity.program_costs import ProgramsUse
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.engine.source_changes import SourceChanges
-from quorate.executor.runners.messages import (
+from quorate.executor.running.runners.messages import (
     AbandonedStopped,
     Heartbeat,
     RunnerMessage,
@@ -28,9 +27,10 @@ from quorate.executor.runners.messages import (
     WorkerFailed,
     WorkerReady,
 )
-from quorate.executor.runners.runner import Runner
+from quorate.executor.running.runners.runner import Runner
+from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.task import Progress
+from quorate.executor.values.task import Progress
 
 WHY_RETIRED = "a task with a lease did not stop, and killing its process is the only way to be sure that it has ended"
 

@@ -27,12 +27,12 @@ from typing import Any, NamedTuple
 from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Source
-from quorate.executor.labels.label_rows import HandlerKind
 from quorate.executor.retries import as_shared, is_shared
-from quorate.executor.runners.exit_statuses import KillReason
-from quorate.executor.runners.messages import ResultRow
+from quorate.executor.running.runners.exit_statuses import KillReason
+from quorate.executor.running.runners.messages import ResultRow
+from quorate.executor.scheduling.labels.label_rows import HandlerKind
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.task import Fault, Outcome, Sample, Status, Task
+from quorate.executor.values.task import Fault, Outcome, Sample, Status, Task
 
 _FAILURES = (Status.FAILED, Status.TIMED_OUT)
 _FATAL_STATUSES = (Status.DIED, Status.TIMED_OUT)  # of a run that ended its runner

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 import logging
 
-from quorate.executor.capacity.snapshot import Snapshot
 from quorate.executor.engine.callbacks import Callbacks, call_back
 from quorate.executor.engine.intake import Intake
 from quorate.executor.engine.message_dispatch import MessageDispatch
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
+from quorate.executor.scheduling.capacity.snapshot import Snapshot
 from quorate.executor.scheduling.scheduler import Scheduler
 
 log = logging.getLogger(__name__)

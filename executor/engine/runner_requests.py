@@ -14,10 +14,10 @@ from typing import assert_never
 
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.outcome_tracker import Death, OutcomeTracker
-from quorate.executor.pools.instructions import Drain, Kill, Recall, Renice, Resize, Send
-from quorate.executor.runners.exit_statuses import KillReason
-from quorate.executor.runners.runner import Runner
-from quorate.executor.task import Status
+from quorate.executor.running.runners.exit_statuses import KillReason
+from quorate.executor.running.runners.runner import Runner
+from quorate.executor.scheduling.pools.instructions import Drain, Kill, Recall, Renice, Resize, Send
+from quorate.executor.values.task import Status
 
 _log = logging.getLogger(__name__)
 

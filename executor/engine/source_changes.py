@@ -23,9 +23,9 @@ from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.source import Source
+from quorate.executor.running.submission import SubmittedFunction
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.submission import SubmittedFunction
-from quorate.executor.task import Status
+from quorate.executor.values.task import Status
 
 SWEEP_S = 0.05  # interval between searches for queued tasks of removed handlers
 

@@ -8,13 +8,13 @@ from inspect import Parameter, Signature
 from types import UnionType
 from typing import Any, Union, get_args, get_origin
 
-from quorate.executor.annotations import resolve, signature_of
-from quorate.executor.encoding.payload import encode_call
 from quorate.executor.errors import PayloadError
 from quorate.executor.handlers.declared_functions import declared_function, named_function
-from quorate.executor.typed_values.conversion import with_default
-from quorate.executor.typed_values.mismatch import Unresolved
-from quorate.executor.typed_values.rehearsal import Use
+from quorate.executor.values.annotations import resolve, signature_of
+from quorate.executor.values.encoding.payload import encode_call
+from quorate.executor.values.typed_values.conversion import with_default
+from quorate.executor.values.typed_values.mismatch import Unresolved
+from quorate.executor.values.typed_values.rehearsal import Use
 
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _NAMED = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.executor.context import Context
 from quorate.executor.errors import HandlerError
+from quorate.executor.handlers.context import Context
 
 
 @dataclass(frozen=True, slots=True)

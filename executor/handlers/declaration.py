@@ -6,7 +6,6 @@ import math
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
-from quorate.executor.encoding.fields import LOCAL, from_fields, to_fields
 from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.batch import Batch
 from quorate.executor.handlers.guarantee import (
@@ -20,7 +19,8 @@ from quorate.executor.handlers.guarantee import (
 from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.retries import Retry
-from quorate.executor.task import Lane, Resource
+from quorate.executor.values.encoding.fields import LOCAL, from_fields, to_fields
+from quorate.executor.values.task import Lane, Resource
 
 NAME_CHARS_MAX = 200
 RATE_MAX = 1_000_000

@@ -14,7 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from quorate.executor.encoding.payload import Encoded
+from quorate.executor.values.encoding.payload import Encoded
 
 
 class ForeignTask(Protocol):

@@ -10,8 +10,8 @@ import math
 from dataclasses import dataclass
 from enum import StrEnum
 
-from quorate.executor.encoding.fields import from_fields, to_fields
 from quorate.executor.errors import HandlerError
+from quorate.executor.values.encoding.fields import from_fields, to_fields
 
 CHECK_TIMEOUT_S = 30.0  # long enough to wait out a database restart; a check that times out is called again
 CHECK_OF = "check of "

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 from quorate.executor.errors import HandlerError
-from quorate.executor.failure import Failure
+from quorate.executor.handlers.failure import Failure
 from quorate.executor.handlers.registry import qualified_name
 
 H = TypeVar("H", bound=Callable[[], Any])

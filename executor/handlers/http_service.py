@@ -40,14 +40,14 @@ from urllib.parse import parse_qsl, urlsplit
 from uuid import UUID
 
 from quorate.executor.checks.identity import public_identity
-from quorate.executor.context import Context
-from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
 from quorate.executor.errors import HandlerError, HandlerLoadError, RetryLater
+from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.http_connection import Connections, NoHttpResponse
 from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.retries import AFTER_MAX_S, Retry
+from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
 
 TIMEOUT_S = 60.0
 TEXT_CHARS_MAX = 300  # of a response body that is quoted in an error message

@@ -9,13 +9,13 @@ from __future__ import annotations
 from inspect import Parameter
 from typing import Any, get_args
 
-from quorate.executor.encoding.payload import TypedArguments
 from quorate.executor.errors import PayloadError
 from quorate.executor.handlers.annotated_parameters import AnnotatedParameters
 from quorate.executor.handlers.registry import RegisteredHandler
-from quorate.executor.typed_values.conversion import Converter, convert_at
-from quorate.executor.typed_values.flattening import is_model_class
-from quorate.executor.typed_values.repairs import Repair, attach_repairs
+from quorate.executor.values.encoding.payload import TypedArguments
+from quorate.executor.values.typed_values.conversion import Converter, convert_at
+from quorate.executor.values.typed_values.flattening import is_model_class
+from quorate.executor.values.typed_values.repairs import Repair, attach_repairs
 
 
 class ParameterTypes:

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from functools import lru_cache
 from typing import Any
 
-from quorate.executor.annotations import signature_of
+from quorate.executor.values.annotations import signature_of
 
 TEXT_CHARS_MAX = 2000  # a longer signature is not reported, so every call is accepted
 CACHED_CHARS_MAX = 500  # results are cached for calls whose keyword names total at most this length

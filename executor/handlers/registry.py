@@ -11,7 +11,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
-from quorate.executor.annotations import signature_of
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.batch import ANY_PARAMETERS, Batch
 from quorate.executor.handlers.call import require_list_parameter
@@ -23,6 +22,7 @@ from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse
 from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.parameters import describe_parameters
 from quorate.executor.retries import Retry
+from quorate.executor.values.annotations import signature_of
 
 if TYPE_CHECKING:
     from quorate.executor.checks import Check

@@ -25,9 +25,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
-from quorate.executor.encoding.fields import from_fields, to_fields
 from quorate.executor.errors import FrameError
-from quorate.executor.task import Form
+from quorate.executor.values.encoding.fields import from_fields, to_fields
+from quorate.executor.values.task import Form
 
 # A repeatable option of a Python source: a directory that is searched for modules before the node's own path.
 PATH = "path"

@@ -24,17 +24,17 @@ from typing import Any, Self, assert_never
 
 import grpc
 
+from quorate.executor.engine.executor import Executor
 from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadError
-from quorate.executor.executor import Executor
-from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers import workers_pb2_grpc
-from quorate.executor.remote_workers.access import Access
-from quorate.executor.remote_workers.keepalive import CLIENT_KEEPALIVE
-from quorate.executor.remote_workers.wire import MESSAGE_BYTES_MAX
+from quorate.executor.rpc import workers_pb2 as pb
+from quorate.executor.rpc import workers_pb2_grpc
 from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
-from quorate.executor.system import gauges
-from quorate.executor.system.loopback import is_loopback
-from quorate.executor.task import LogForm, Outcome, Progress
+from quorate.executor.running.remote_workers.access import Access
+from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE
+from quorate.executor.running.remote_workers.wire import MESSAGE_BYTES_MAX
+from quorate.executor.running.system import gauges
+from quorate.executor.running.system.loopback import is_loopback
+from quorate.executor.values.task import LogForm, Outcome, Progress
 
 RECONNECT_S = (0.1, 5.0)  # bounds of the exponential backoff, before jitter
 KILL_AFTER_S = 5.0  # for a task that ignores its interrupt

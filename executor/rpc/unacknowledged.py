@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from quorate.executor.remote_workers import workers_pb2 as pb
+from quorate.executor.rpc import workers_pb2 as pb
 
 
 class UnacknowledgedResults:

@@ -18,12 +18,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from quorate.executor.encoding.time_zones import join_zones
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers.wire import PROTOCOL, end_message, handler_terms
+from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc.unacknowledged import UnacknowledgedResults
-from quorate.executor.task import Outcome, Progress, Task
+from quorate.executor.running.remote_workers.wire import PROTOCOL, end_message, handler_terms
+from quorate.executor.values.encoding.time_zones import join_zones
+from quorate.executor.values.task import Outcome, Progress, Task
 
 BEAT_EVERY_S = 1.0
 MESSAGE_RESULTS_MAX = 1_000  # results per message

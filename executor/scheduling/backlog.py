@@ -27,20 +27,20 @@ from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from itertools import count
 from operator import itemgetter
 
-from quorate.executor.capacity.demand import MEAN_UNKNOWN_S, LaneMean
-from quorate.executor.capacity.outages import Outages
-from quorate.executor.capacity.snapshot import SLOT
 from quorate.executor.handlers.batch import Batch as Batching
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.fair_heap import QUEUE, QueueKey
-from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue, setbacks
-from quorate.executor.lanes.handler_use import HandlerUse
-from quorate.executor.lanes.lane_queue import LaneQueue
-from quorate.executor.pools.own_pools import pool_key
-from quorate.executor.pools.pool import Pool, Pools
-from quorate.executor.pools.runner_load import Batch
-from quorate.executor.task import Form, Lane, Limits, Task
+from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S, LaneMean
+from quorate.executor.scheduling.capacity.outages import Outages
+from quorate.executor.scheduling.capacity.snapshot import SLOT
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.lanes.fair_heap import QUEUE, QueueKey
+from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED, HandlerQueue, setbacks
+from quorate.executor.scheduling.lanes.handler_use import HandlerUse
+from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
+from quorate.executor.scheduling.pools.own_pools import pool_key
+from quorate.executor.scheduling.pools.pool import Pool, Pools
+from quorate.executor.scheduling.pools.runner_load import Batch
+from quorate.executor.values.task import Form, Lane, Limits, Task
 
 # After this many attempts that may have crashed a worker, a task runs alone, so that it cannot take others down again.
 DEATHS_BEFORE_ISOLATION = 2

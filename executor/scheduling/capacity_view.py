@@ -18,19 +18,19 @@ import math
 from collections.abc import Collection, Hashable, Mapping
 from functools import lru_cache
 
-from quorate.executor.capacity.admission import Capacity
-from quorate.executor.capacity.demand import MEAN_UNKNOWN_S
-from quorate.executor.capacity.snapshot import HORIZON_S, HandlerKind, PoolState, Profile, Snapshot
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue
-from quorate.executor.lanes.handler_use import BURST_S
-from quorate.executor.pools.own_pools import pool_key
-from quorate.executor.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
-from quorate.executor.pools.runner_load import RunnerState
 from quorate.executor.scheduling.backlog import Backlog
-from quorate.executor.stats import Bottleneck, Obstacle, ObstacleKind
-from quorate.executor.task import Form, Lane, Task
+from quorate.executor.scheduling.capacity.admission import Capacity
+from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S
+from quorate.executor.scheduling.capacity.snapshot import HORIZON_S, HandlerKind, PoolState, Profile, Snapshot
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED, HandlerQueue
+from quorate.executor.scheduling.lanes.handler_use import BURST_S
+from quorate.executor.scheduling.pools.own_pools import pool_key
+from quorate.executor.scheduling.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
+from quorate.executor.scheduling.pools.runner_load import RunnerState
+from quorate.executor.values.stats import Bottleneck, Obstacle, ObstacleKind
+from quorate.executor.values.task import Form, Lane, Task
 
 SURPLUS_S = 0.25  # a queue that has more tasks than room for this long gives the surplus back
 SURPLUS_FACTOR = 2  # the room of short tasks is an estimate, so their queue may exceed it by this factor

@@ -22,13 +22,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from quorate.executor.decision_log import DecisionLog
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.labels import Labels
-from quorate.executor.pools.instructions import Instruction, Kill, Recall, Renice
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
-from quorate.executor.task import Form, Label, Status
+from quorate.executor.scheduling.decision_log import DecisionLog
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools.instructions import Instruction, Kill, Recall, Renice
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad, RunnerState
+from quorate.executor.values.task import Form, Label, Status
 
 OVERRUN_FACTOR = 2.0  # a task has overrun after this multiple of the cutoff
 RENICE_AFTER_S = 1.0  # renicing cannot be undone, so it is not worth it for a shorter task

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from quorate.executor.capacity.pressure import MEMORY_SHARE_LOW, Pressure
-from quorate.executor.capacity.program_costs import MemoryDemand, ProgramCosts, ProgramsUse, memory_limits
-from quorate.executor.decision_log import DecisionLog
-from quorate.executor.lanes.handler_queue import UNLIMITED, HandlerQueue
-from quorate.executor.pools.runner_load import RunnerLoad
 from quorate.executor.scheduling.backlog import Backlog
-from quorate.executor.stats import Bottleneck
+from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_LOW, Pressure
+from quorate.executor.scheduling.capacity.program_costs import MemoryDemand, ProgramCosts, ProgramsUse, memory_limits
+from quorate.executor.scheduling.decision_log import DecisionLog
+from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED, HandlerQueue
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad
+from quorate.executor.values.stats import Bottleneck
 
 LOGGED_FACTOR = 1.5  # a limit varies all the time, so only a change by this factor is logged
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from quorate.executor.handlers.guarantee import checked_handler
-from quorate.executor.histogram import Histogram
-from quorate.executor.stats import HandlerRuns
-from quorate.executor.task import Sample
+from quorate.executor.values.histogram import Histogram
+from quorate.executor.values.stats import HandlerRuns
+from quorate.executor.values.task import Sample
 
 
 class _HandlerCounts:

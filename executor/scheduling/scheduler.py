@@ -26,26 +26,26 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Mapping, Sequence
 
-from quorate.executor.capacity.program_costs import ProgramsUse
-from quorate.executor.capacity.snapshot import Snapshot
-from quorate.executor.decision_log import DecisionLog
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Source
-from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.handler_queue import HandlerQueue
-from quorate.executor.pools.instructions import Instruction
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.runner_load import RunnerLoad, RunnerState
-from quorate.executor.pools.upkeep import Upkeep
 from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
+from quorate.executor.scheduling.capacity.snapshot import Snapshot
 from quorate.executor.scheduling.capacity_view import CapacityView
+from quorate.executor.scheduling.decision_log import DecisionLog
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
 from quorate.executor.scheduling.overrun_watch import OverrunWatch
+from quorate.executor.scheduling.pools.instructions import Instruction
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState
+from quorate.executor.scheduling.pools.upkeep import Upkeep
 from quorate.executor.scheduling.program_watch import ProgramWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
 from quorate.executor.scheduling.views import lane_statistics, rooms, runner_statistics
-from quorate.executor.stats import LaneStatistics, MemoryUse, RunnerStatistics
-from quorate.executor.task import Form, Label, Lane, Limits, Reason, Sample, Task
+from quorate.executor.values.stats import LaneStatistics, MemoryUse, RunnerStatistics
+from quorate.executor.values.task import Form, Label, Lane, Limits, Reason, Sample, Task
 
 # How often the priorities of queued tasks are updated for their age. A task gains at most one level per second.
 REFRESH_S = 0.25

@@ -13,16 +13,16 @@ Tasks are *brief* if several of them fit into a batch of about 2 ms. When no slo
 
 from __future__ import annotations
 
-from quorate.executor.capacity.snapshot import short_load
-from quorate.executor.labels.labels import Labels
-from quorate.executor.lanes.fair_heap import LEVEL, QUEUE, QUEUED_AT_S, QueueKey
-from quorate.executor.lanes.handler_queue import HandlerQueue
-from quorate.executor.pools.instructions import Instruction, Renice, Send
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.runner_load import Batch, RunnerLoad
 from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.capacity.snapshot import short_load
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.lanes.fair_heap import LEVEL, QUEUE, QUEUED_AT_S, QueueKey
+from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
+from quorate.executor.scheduling.pools.instructions import Instruction, Renice, Send
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad
 from quorate.executor.scheduling.run_tally import RunTally
-from quorate.executor.task import Form
+from quorate.executor.values.task import Form
 
 # Sending a batch costs about 20 us, so tasks are split among runners only in parts with at least this much work.
 BATCH_WORK_MIN_S = 0.0001

@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.executor.capacity import demand
-from quorate.executor.labels.labels import Labels
-from quorate.executor.pools.pool import Pools
 from quorate.executor.scheduling.backlog import Backlog
-from quorate.executor.stats import LaneStatistics, RunnerStatistics
-from quorate.executor.task import Lane
+from quorate.executor.scheduling.capacity import demand
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools.pool import Pools
+from quorate.executor.values.stats import LaneStatistics, RunnerStatistics
+from quorate.executor.values.task import Lane
 
 _LANES = tuple(Lane)  # iterating over the enum itself takes ten times as long
 _ZEROS = dict.fromkeys(Lane, 0)

@@ -85,12 +85,12 @@ MUTANTS: dict[str, Mutant] = {
     "Tasks keep running after their session's lease expires": Mutant(
         (
             Edit(
-                "executor/ipc/slot_table.py",
+                "executor/running/ipc/slot_table.py",
                 "        if self._header[_LEASE] != lease:\n            return False\n",
                 "",
             ),
             Edit(
-                "executor/ipc/slot_table.py",
+                "executor/running/ipc/slot_table.py",
                 "return self._header[_LEASE] == lease and now < until_s - LEASE_MARGIN_S",
                 "return until_s >= 0",
             ),

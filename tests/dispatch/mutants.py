@@ -21,8 +21,8 @@ from quorate.cluster.node.ordering.task_order import confirm
 from quorate.cluster.values.formats.checkpoint import Checkpoint
 from quorate.cluster.values.log.records import RawRecords
 from quorate.executor import Batch
-from quorate.executor.capacity.outages import Outages
 from quorate.executor.scheduling import backlog
+from quorate.executor.scheduling.capacity.outages import Outages
 from tests.dispatch import scenario
 from tests.dispatch.clock_steps import CLOCK_MUTANTS
 from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS

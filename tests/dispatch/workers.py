@@ -12,17 +12,18 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from quorate.cluster.node.dispatch.holds import filling
-from quorate.executor import Answer, Executor, Fault, Outcome, Status, Task, encode_value, owner_commands, owner_thread
+from quorate.executor import Answer, Executor, Fault, Outcome, Status, Task, encode_value
+from quorate.executor.engine import owner_commands, owner_thread
 from quorate.executor.handlers.guarantee import checked_handler
-from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
-from quorate.executor.pools.instructions import Start
 from quorate.executor.retries import as_shared
-from quorate.executor.runners.exit_statuses import LEASE_EXPIRED, KillReason, statuses_after_exit
-from quorate.executor.runners.messages import TasksDone, TasksEnded, TasksRecalled, WorkerReady
-from quorate.executor.runners.runner import Runner
-from quorate.executor.stats import MemoryUse
-from quorate.executor.system import gauges
-from quorate.executor.worker_process.lease_watch import LEASE_CHECK_S
+from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
+from quorate.executor.running.runners.exit_statuses import LEASE_EXPIRED, KillReason, statuses_after_exit
+from quorate.executor.running.runners.messages import TasksDone, TasksEnded, TasksRecalled, WorkerReady
+from quorate.executor.running.runners.runner import Runner
+from quorate.executor.running.system import gauges
+from quorate.executor.running.worker_process.lease_watch import LEASE_CHECK_S
+from quorate.executor.scheduling.pools.instructions import Start
+from quorate.executor.values.stats import MemoryUse
 from tests.dispatch.scenario import POISON, SPECIAL
 from tests.dispatch.sites import Moment
 

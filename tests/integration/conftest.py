@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Limits
-from quorate.executor.runners import supervisor
+from quorate.executor.running.runners import supervisor
 from tests.integration.key_service.raw_peer import Loop
 from tests.integration.runners.runner_driver import Runner
 from tests.integration.standalone_executor.executor_harness import HANDLERS, ExecutorHarness

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections import Counter
 
-from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Send, Start
-from quorate.executor.task import Form, Lane, Task
+from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Send, Start
+from quorate.executor.values.task import Form, Lane, Task
 from tests.lanes.runner import Run, SimulatedRunner
 from tests.lanes.world import Observer, World
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.executor.task import Lane, Limits, Status
+from quorate.executor.values.task import Lane, Limits, Status
 from tests.lanes.plan import Fault
 from tests.lanes.world import World
 

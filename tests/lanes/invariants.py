@@ -20,15 +20,15 @@ from __future__ import annotations
 
 from collections import Counter
 
-from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.handlers.source import PLAIN
-from quorate.executor.labels.classifier import OVERRUNS
-from quorate.executor.lanes.handler_queue import HandlerQueue
-from quorate.executor.pools.instructions import Send
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.runner_load import RunnerState
-from quorate.executor.pools.sizing import IO_PROCESSES_MAX
-from quorate.executor.task import Form, Lane, Task
+from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
+from quorate.executor.scheduling.labels.classifier import OVERRUNS
+from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
+from quorate.executor.scheduling.pools.instructions import Send
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.runner_load import RunnerState
+from quorate.executor.scheduling.pools.sizing import IO_PROCESSES_MAX
+from quorate.executor.values.task import Form, Lane, Task
 from tests.lanes.accounting import SentBatch, TaskAccounting, Violation
 from tests.lanes.world import SILENT_S, World
 

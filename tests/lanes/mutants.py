@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from quorate.executor.lanes.handler_queue import HandlerQueue
-from quorate.executor.lanes.handler_use import HandlerUse
-from quorate.executor.lanes.lane_queue import LaneQueue
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.staffing import Staffing
-from quorate.executor.pools.upkeep import Upkeep
 from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
+from quorate.executor.scheduling.lanes.handler_use import HandlerUse
+from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
 from quorate.executor.scheduling.overrun_watch import OverrunWatch
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.staffing import Staffing
+from quorate.executor.scheduling.pools.upkeep import Upkeep
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.task import Lane, Level
+from quorate.executor.values.task import Lane, Level
 
 Duration = Callable[[random.Random, float], float]  # (generator, current time) -> seconds
 

@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.executor.handlers.source import PLAIN, Source
-from quorate.executor.pools.instructions import Instruction, Send, Start
-from quorate.executor.task import Form
+from quorate.executor.scheduling.pools.instructions import Instruction, Send, Start
+from quorate.executor.values.task import Form
 from tests.lanes.accounting import Violation
 from tests.lanes.faults import inject
 from tests.lanes.plan import Plan

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from quorate.executor.task import Form, Task
+from quorate.executor.values.task import Form, Task
 
 FLUSH_S = 0.002
 

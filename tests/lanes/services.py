@@ -15,12 +15,12 @@ from functools import partial
 from itertools import count
 from typing import Self
 
-from quorate.executor.capacity.limiter import Limiter
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.labels import Labels
-from quorate.executor.pools.instructions import Send, Start
+from quorate.executor.scheduling.capacity.limiter import Limiter
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools.instructions import Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.task import Sample, Task
+from quorate.executor.values.task import Sample, Task
 
 SLOTS = 255  # what an event loop offers to long tasks
 TICK_S = 0.05

@@ -10,8 +10,8 @@ import sys
 from contextlib import ExitStack
 from dataclasses import dataclass
 
-from quorate.executor.pools.instructions import Instruction, Send
-from quorate.executor.task import Lane, Task
+from quorate.executor.scheduling.pools.instructions import Instruction, Send
+from quorate.executor.values.task import Lane, Task
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.plan import Duration, Kind, Plan, Stream, either, fixed, kind
 from tests.lanes.world import Observer, World

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor.lanes.lane_queue import LaneQueue
-from quorate.executor.pools.instructions import Instruction
-from quorate.executor.task import Lane, Task
+from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
+from quorate.executor.scheduling.pools.instructions import Instruction
+from quorate.executor.values.task import Lane, Task
 from tests.lanes.mutants import patched
 from tests.lanes.plan import Plan, Stream, fixed, kind
 from tests.lanes.runner import Run, SimulatedRunner

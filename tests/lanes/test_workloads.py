@@ -10,8 +10,8 @@ from collections import Counter
 
 import pytest
 
-from quorate.executor.capacity.pressure import MEMORY_SHARE_LOW
-from quorate.executor.stats import Bottleneck
+from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_LOW
+from quorate.executor.values.stats import Bottleneck
 from tests.lanes.plan import Plan, Stream, kind
 from tests.lanes.world import MEMORY_LIMIT_BYTES, Observer, World
 

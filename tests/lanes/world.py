@@ -12,14 +12,14 @@ from collections import Counter, deque
 from collections.abc import Callable
 from typing import assert_never
 
-from quorate.executor.capacity.program_costs import ProgramsUse
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.labels import Labels
-from quorate.executor.pools import upkeep
-from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
+from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools import upkeep
+from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.stats import MemoryUse
-from quorate.executor.task import Lane, Limits, Sample, Status, Task
+from quorate.executor.values.stats import MemoryUse
+from quorate.executor.values.task import Lane, Limits, Sample, Status, Task
 from tests.lanes.plan import Fault, Plan, Stream
 from tests.lanes.runner import Run, SimulatedRunner
 

@@ -89,6 +89,11 @@ def test_the_folder_of_the_header_for_c(python: Python) -> None:
     assert (folder / "quorate.h").is_file()
 
 
+def test_the_fork_server_is_found_under_its_released_name(python: Python) -> None:
+    program = "from importlib.util import find_spec; import sys; print(find_spec('quorate.' + sys.argv[1]).origin)"
+    assert Path(python.run("python", "-c", program, "executor.worker_process.fork_server").strip()).is_file()
+
+
 def test_modules_of_the_user_may_have_the_old_names(python: Python) -> None:
     assert python.run("python", "today.py", cwd=PROGRAMS / "own_modules") == "6\n"
 

@@ -35,7 +35,7 @@ from quorate.cluster.values.configuration.local_node_access import LocalNodeAcce
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.cluster.watched_thread import report_thread_crashes
-from quorate.executor.task import LogForm
+from quorate.executor.values.task import LogForm
 
 if TYPE_CHECKING:
     from quorate.cluster.node.node import Node
@@ -256,7 +256,7 @@ def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServe
     from quorate.cluster.web.page_access import PageAccess
     from quorate.cluster.web.web_server import WebServer
     from quorate.consensus import TlsFiles
-    from quorate.executor.system.loopback import is_loopback
+    from quorate.executor.running.system.loopback import is_loopback
 
     is_local = is_loopback(settings.probes)
     if not guard.callers and (settings.web_proxy_host or not is_local):

@@ -28,7 +28,7 @@ from quorate.executor import (
     of_services,
 )
 from quorate.executor.handlers.entry_points import entry_points
-from quorate.executor.plugins.plugin_directory import PluginDirectory
+from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory
 
 
 def sources_of(settings: NodeSettings) -> list[Source]:

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from quorate.cluster.values.log.reasons import Waiting
 from quorate.cluster.values.log.topics import DEFAULT_LANE
-from quorate.executor.encoding.payload import CallShape
+from quorate.executor.values.encoding.payload import CallShape
 
 
 class QueueId(NamedTuple):

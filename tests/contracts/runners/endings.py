@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from quorate.executor import Again, Answer, GiveUp, Outcome, Retry, Status, decide, decode_value
-from quorate.executor.encoding.payload import lost_value
+from quorate.executor.values.encoding.payload import lost_value
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
 from tests.integration.standalone_executor.executor_harness import await_file

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from quorate.executor import Status
-from quorate.executor.encoding.payload import decode_value
+from quorate.executor.values.encoding.payload import decode_value
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
 from tests.integration.standalone_executor.executor_harness import await_file, await_that

@@ -23,8 +23,8 @@ import pytest
 from bench.harness.compilers import CompilerMissing, compiled_java
 from quorate.cluster.local.file_lock import exclusive_lock
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
-from quorate.executor.languages.java import API_JAR
 from quorate.executor.rpc import Access
+from quorate.executor.running.languages.java import API_JAR
 from tests.contracts.runners.harness import RunnerHarness
 from tests.integration.standalone_executor.executor_harness import await_that
 

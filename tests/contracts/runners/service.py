@@ -9,7 +9,7 @@ from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
 from tests.integration.standalone_executor.executor_harness import await_file
 
-SAMPLES = 80  # enough for a label, see executor/labels
+SAMPLES = 80  # enough for a label, see executor/scheduling/labels
 NAP_MS = 12  # of a wait, what threads wait for the interpreter on a busy machine is taken off: some milliseconds
 
 

@@ -60,7 +60,7 @@ def verdicts(
             case {"runner": Runner(name=name), "slow": Case() as slow}:
                 wanted.setdefault(name, []).append(slow)
     import_module(
-        "quorate.executor.remote_workers.listener"
+        "quorate.executor.running.remote_workers.listener"
     )  # Python 3.11 fails when pytest rewrites modules in two threads
     with ThreadPoolExecutor(max(1, len(wanted))) as pool:
         yield {

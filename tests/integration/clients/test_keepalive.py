@@ -17,8 +17,8 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.rpc import channel
 from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
-from quorate.executor.remote_workers.keepalive import PING_EVERY_MS
 from quorate.executor.rpc import RemoteWorker, remote_worker
+from quorate.executor.running.remote_workers.keepalive import PING_EVERY_MS
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]

@@ -9,8 +9,8 @@ from typing import Any
 
 import grpc
 
-from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers import workers_pb2_grpc
+from quorate.executor.rpc import workers_pb2 as pb
+from quorate.executor.rpc import workers_pb2_grpc
 
 WAIT_S = 20.0
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import decode_value
-from quorate.executor.languages.java import API_JAR
+from quorate.executor.running.languages.java import API_JAR
 
 pytestmark = pytest.mark.integration
 

@@ -14,7 +14,7 @@ import pytest
 
 from bench.harness.compilers import CompilerMissing, compiled_c
 from quorate.executor import Status, of_jars
-from quorate.executor.languages.java import API_JAR
+from quorate.executor.running.languages.java import API_JAR
 from tests.contracts.runners.harness import RunnerHarness
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]

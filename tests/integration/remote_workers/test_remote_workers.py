@@ -10,8 +10,8 @@ import grpc
 import pytest
 
 from quorate.executor import ExecutorError, Lane, Status
-from quorate.executor.remote_workers import workers_pb2 as pb
 from quorate.executor.rpc import Access
+from quorate.executor.rpc import workers_pb2 as pb
 from tests.integration.remote_workers.raw_worker import RawWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 

@@ -15,16 +15,17 @@ from pathlib import Path
 from typing import Any
 
 from quorate.executor import encode_arguments
-from quorate.executor.ipc.frames import FrameReader, encode_frame
-from quorate.executor.ipc.slot_table import TABLE_BYTES, SlotTable
-from quorate.executor.task import Task
+from quorate.executor.running.ipc.frames import FrameReader, encode_frame
+from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
+from quorate.executor.values.task import Task
 
 DEADLINE_S = 20.0
 _START = (
-    "import sys; from quorate.executor.ipc.worker_spec import WorkerSpec; from quorate.executor.worker_process.main import main; "
-    "from quorate.executor.task import Form; "
+    "import sys; from quorate.executor.running.ipc.worker_spec import WorkerSpec; "
+    "from quorate.executor.running.worker_process.main import main; "
+    "from quorate.executor.values.task import Form; "
     "from quorate.executor.handlers.source import of_modules; "
-    "from quorate.executor.task import LogForm; "
+    "from quorate.executor.values.task import LogForm; "
     "form, slots, data, control, table, log, *modules = sys.argv[1:]; "
     "sys.exit(main(WorkerSpec(number=1, form=Form(form), slots=int(slots), source=of_modules(tuple(modules)), "
     "data_fd=int(data), control_fd=int(control), slots_fd=int(table), log=LogForm(log) if log else None)))"

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.cluster.node import core_affinity
 from quorate.cluster.node.core_affinity import CoreAffinity
-from quorate.executor.runners.fork_server_client import ForkServerClient
+from quorate.executor.running.runners.fork_server_client import ForkServerClient
 
 CORES = os.sched_getaffinity(0)
 

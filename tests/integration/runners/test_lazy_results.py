@@ -9,7 +9,7 @@ import pytest
 
 from quorate import Executor, HandlerError, on_failure, on_worker_start, testing
 from quorate.executor import Outcome, Status, Task, decode_value, encode_arguments
-from quorate.executor.worker_process.call_here import run_here
+from quorate.executor.running.worker_process.call_here import run_here
 from tests.integration.runners import lazy_handlers
 
 pytestmark = pytest.mark.integration

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Sample, decode_value
-from quorate.executor.encoding.payload import lost_value
-from quorate.executor.ipc.frames import PROTOCOL
+from quorate.executor.running.ipc.frames import PROTOCOL
+from quorate.executor.values.encoding.payload import lost_value
 from tests.integration.runners.runner_driver import Runner, await_file, await_text
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -41,7 +41,7 @@ def test_worker_reports_results_errors_and_invalid_calls(runner: Runner) -> None
     status, _, error, trace, *_ = runner.outcome(runner.run("fail"))
     assert (status, error) == ("failed", "ValueError: broken on purpose")
     assert "in fail" in trace
-    assert "executor/runners" not in trace
+    assert "executor/running/runners" not in trace
     status, _, error, trace, *_ = runner.outcome(runner.run("add", 1))
     assert (status, trace) == ("failed", None)
     assert "declared as add(a: 'int', b: 'int') -> 'int': missing a required argument: 'b'" in error

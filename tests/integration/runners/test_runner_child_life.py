@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, decode_value
-from quorate.executor.ipc.frames import encode_frame
+from quorate.executor.running.ipc.frames import encode_frame
 from tests.integration.runners.runner_driver import Runner
 
 pytestmark = pytest.mark.integration

@@ -43,7 +43,7 @@ def test_worker_reports_results_errors_and_invalid_calls(runner: Runner, prefix:
     assert decode_value(runner.outcome(number)[1]) == [number + 100, 2, f"{prefix}about", "big"]
     status, _, error, trace, *_ = runner.outcome(runner.run(f"{prefix}fail"))
     assert (status, error) == ("failed", "ValueError: broken on purpose")
-    assert "executor/runners" not in trace
+    assert "executor/running/runners" not in trace
     assert "missing a required argument: 'b'" in runner.outcome(runner.run(f"{prefix}add", 1))[2]
     assert runner.outcome(runner.run(f"{prefix}leave"))[2] == "SystemExit: 3"
     assert runner.outcome(runner.run("nobody"))[0] == "unknown_handler"

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Sample
-from quorate.executor.worker_process.reporting.meter import (
+from quorate.executor.running.worker_process.reporting.meter import (
     FREQUENT_RUN_STRIDE,
     SHORT_RUN_STRIDE,
     VERY_SHORT_RUN_STRIDE,

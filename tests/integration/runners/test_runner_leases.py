@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form
-from quorate.executor.ipc.frames import encode_frame
-from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
-from quorate.executor.worker_process.lease_watch import LEASE_CHECK_S, LEASE_EXPIRED_EXIT_CODE
+from quorate.executor.running.ipc.frames import encode_frame
+from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
+from quorate.executor.running.worker_process.lease_watch import LEASE_CHECK_S, LEASE_EXPIRED_EXIT_CODE
 from tests.integration.runners.runner_driver import Runner, await_file
 from tests.timing import assert_fast_once
 

@@ -21,9 +21,9 @@ from quorate.executor import (
     Status,
     Task,
     encode_arguments,
-    owner_thread,
 )
-from quorate.executor.encoding.payload import lost_value
+from quorate.executor.engine import owner_thread
+from quorate.executor.values.encoding.payload import lost_value
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file
 
 pytestmark = pytest.mark.integration

@@ -35,7 +35,7 @@ def give_back(held):
     resource.setrlimit(resource.RLIMIT_NOFILE, LIMIT)
 '''
 GOES_ON = """
-from quorate.executor.system.gauges import Gauges
+from quorate.executor.running.system.gauges import Gauges
 
 with Executor(workers=1) as executor:
     assert executor.submit(os.getpid).result(20) != os.getpid()
@@ -51,9 +51,9 @@ with Executor(workers=1) as executor:
 HEARS_THE_END = """
 import select, signal
 from quorate.executor.handlers.source import of_modules
-from quorate.executor.pools.instructions import Start
-from quorate.executor.runners.supervisor import RunnerSupervisor
-from quorate.executor.task import Form
+from quorate.executor.scheduling.pools.instructions import Start
+from quorate.executor.running.runners.supervisor import RunnerSupervisor
+from quorate.executor.values.task import Form
 
 supervisor = RunnerSupervisor(os.pipe()[0])
 supervisor.ensure_fork_server(time.monotonic())

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import ExecutorStopped, Status
-from quorate.executor.labels.labels import Labels
 from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.executor.runners.fork_server_client import ForkServerClient
+from quorate.executor.running.runners.fork_server_client import ForkServerClient
 from tests.integration.standalone_executor.executor_harness import (
     ExecutorHarness,
     await_file,

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from quorate.executor import Form, Limits, Status
-from quorate.executor.ipc.slot_table import LEASE_MARGIN_S
+from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
 from tests.integration.standalone_executor.executor_harness import (
     ExecutorHarness,
     await_file,

@@ -18,8 +18,8 @@ import pytest
 
 from quorate.executor import Form
 from quorate.executor.handlers.source import Source
-from quorate.executor.runners.fork_server_client import Forked, ForkServerClient
-from quorate.executor.runners.runner_process import RunnerProcess
+from quorate.executor.running.runners.fork_server_client import Forked, ForkServerClient
+from quorate.executor.running.runners.runner_process import RunnerProcess
 from tests.integration.standalone_executor.executor_harness import is_alive
 from tests.waiting import WITHIN_S, until
 

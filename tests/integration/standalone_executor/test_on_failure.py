@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Executor, Outcome, Task, encode_arguments
-from quorate.executor.worker_process.reporting.failure_reports import WAITING_MAX
+from quorate.executor.running.worker_process.reporting.failure_reports import WAITING_MAX
 from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that
 from tests.waiting import until
 

@@ -17,8 +17,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from quorate.executor import Source, Status
 from quorate.executor.errors import PluginRefused
+from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory
 from quorate.executor.handlers.source import PATH
-from quorate.executor.plugins.plugin_directory import PluginDirectory
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
 pytestmark = pytest.mark.integration

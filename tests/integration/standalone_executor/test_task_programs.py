@@ -6,7 +6,7 @@ import psutil
 import pytest
 
 from quorate.executor import Bottleneck, Executor, Status
-from quorate.executor.system.gauges import cores
+from quorate.executor.running.system.gauges import cores
 from tests.integration.standalone_executor.executor_harness import (
     ExecutorHarness,
     await_file,

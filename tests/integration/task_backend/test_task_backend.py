@@ -53,7 +53,7 @@ def test_django_tasks_run_on_a_cluster(tmp_path: Path, kafka: str, monkeypatch: 
 def test_a_worker_without_settings_says_what_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
     program = (
-        "from quorate.executor import Source; from quorate.executor.worker_process.loading import load\n"
+        "from quorate.executor import Source; from quorate.executor.running.worker_process.loading import load\n"
         "load(Source(name='project', parts=('quorate.django_tasks',)))"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=240)

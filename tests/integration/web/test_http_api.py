@@ -28,7 +28,7 @@ from quorate.cluster.rpc.submit_links import SubmitLinks
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.api.routes import REQUESTS_MAX
 from quorate.executor import encode_arguments
-from quorate.executor.remote_workers.access import Access
+from quorate.executor.running.remote_workers.access import Access
 from tests.integration.web.page_browser import chromium
 from tests.integration.web.web_node import (
     DOCS,

@@ -23,7 +23,7 @@ from hypothesis import strategies as st
 
 from quorate import PayloadError, convert
 from quorate.executor import decode_value, encode_arguments, encode_value, testing
-from quorate.executor.encoding.time_zones import split_zones
+from quorate.executor.values.encoding.time_zones import split_zones
 
 pytestmark = pytest.mark.unit
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor.errors import FrameError
-from quorate.executor.ipc.frames import FRAME_BYTES_MAX, FrameReader, encode_frame
+from quorate.executor.running.ipc.frames import FRAME_BYTES_MAX, FrameReader, encode_frame
 
 pytestmark = pytest.mark.unit
 

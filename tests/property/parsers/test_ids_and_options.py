@@ -22,7 +22,7 @@ from quorate.cluster.web.api.requests import parse_kill
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers import guarantee
 from quorate.executor.handlers.declaration import parse_lane
-from quorate.executor.task import Lane
+from quorate.executor.values.task import Lane
 from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_text
 
 pytestmark = pytest.mark.unit

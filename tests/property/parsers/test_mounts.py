@@ -14,7 +14,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorate.executor.system.control_groups import ControlGroups
+from quorate.executor.running.system.control_groups import ControlGroups
 from tests.property.parsers.damage import DERANDOMIZED
 
 pytestmark = pytest.mark.unit

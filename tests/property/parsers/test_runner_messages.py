@@ -16,9 +16,9 @@ from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.errors import FrameError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.parameters import describe_parameters, misfit, takes_by_name
-from quorate.executor.ipc.frames import PROTOCOL
-from quorate.executor.runners.messages import WorkerReady, parse_message
-from quorate.executor.task import Answer, CheckResult, Lane, Outcome, Sample, Status
+from quorate.executor.running.ipc.frames import PROTOCOL
+from quorate.executor.running.runners.messages import WorkerReady, parse_message
+from quorate.executor.values.task import Answer, CheckResult, Lane, Outcome, Sample, Status
 from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
 
 pytestmark = pytest.mark.unit

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from quorate.cluster.cli.submitting.json_input import read_records
 from quorate.cluster.cli.submitting.task_file import TaskFile
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.executor.text.text_files import read_text_file
+from quorate.executor.values.text.text_files import read_text_file
 from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
 
 pytestmark = pytest.mark.unit

@@ -39,7 +39,8 @@ def libraries(file: str) -> set[str]:
 @cache
 def own_imports(file: str) -> frozenset[str]:
     """Return the project files that define the names this file imports."""
-    homes = {_home(module, name) for module, name in imported(file) if module.startswith("quorate")}
+    names = [(module, name) for module, name in imported(file) if module.startswith("quorate")]
+    homes = {_home(module, name) for module, name in names if "_pb2" not in name}  # generated code is in no layer
     return frozenset(home for home in homes if home is not None and home != file)
 
 

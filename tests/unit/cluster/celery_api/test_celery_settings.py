@@ -83,7 +83,7 @@ def send(id):
     "bare/__init__.py": "",
     "loads.py": """
 from quorate.executor.handlers.source import of_modules
-from quorate.executor.worker_process.loading import load
+from quorate.executor.running.worker_process.loading import load
 found = load(of_modules(("site1.celery",)))
 print({name: str(one.declaration.guarantee) for name, one in found.items()})
 print("celery" in __import__("sys").modules)

@@ -15,9 +15,9 @@ from quorate.cluster.cli import main
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.task import OutputView
-from quorate.executor.task import LogForm
-from quorate.executor.text.log_lines import log_formatter
-from quorate.executor.worker_process.reporting.task_lines import TaskLines
+from quorate.executor.running.worker_process.reporting.task_lines import TaskLines
+from quorate.executor.values.task import LogForm
+from quorate.executor.values.text.log_lines import log_formatter
 from quorate.testing import in_memory
 
 pytestmark = pytest.mark.unit

@@ -15,8 +15,8 @@ import pytest
 from quorate import Refused, convert, new_task
 from quorate.cluster.client.submitting.new_tasks import new_tasks
 from quorate.executor import decode_value, encode_value
-from quorate.executor.encoding.payload import decode_call
-from quorate.executor.typed_values.repairs import attach_repairs
+from quorate.executor.values.encoding.payload import decode_call
+from quorate.executor.values.typed_values.repairs import attach_repairs
 from tests.unit.cluster.clients import scoped_calls
 from tests.unit.cluster.clients.scoped_calls import NAMES, PARIS, TOKYO, Box, Team, User, equal_calls, keys_of
 

@@ -27,7 +27,7 @@ from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Una
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate
 from quorate.consensus.transport.authority import make_worker_certificate
-from quorate.executor.remote_workers.access import Access
+from quorate.executor.running.remote_workers.access import Access
 
 pytestmark = pytest.mark.unit
 

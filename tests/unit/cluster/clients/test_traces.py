@@ -23,8 +23,8 @@ from quorate.cluster.values.formats.envelope import TRACE, Envelope, decode_enve
 from quorate.cluster.values.refusals import encode_new_task
 from quorate.cluster.values.task import NewTask
 from quorate.executor import Guarantee, Handler, Task, encode_arguments
-from quorate.executor.remote_workers.wire import run_message
-from quorate.executor.worker_process.call_here import run_here
+from quorate.executor.running.remote_workers.wire import run_message
+from quorate.executor.running.worker_process.call_here import run_here
 from quorate.outbox import Outbox
 from quorate.testing import in_memory
 from tests.unit.cluster.lifecycle.test_record_classifier import World

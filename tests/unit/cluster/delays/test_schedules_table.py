@@ -24,7 +24,7 @@ from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.executor import encode_arguments
-from quorate.executor.encoding.time_zones import without_repairs
+from quorate.executor.values.encoding.time_zones import without_repairs
 
 pytestmark = pytest.mark.unit
 

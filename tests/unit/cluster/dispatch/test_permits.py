@@ -25,8 +25,8 @@ from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, e
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Handler, Task
-from quorate.executor.remote_workers import wire
-from quorate.executor.remote_workers import workers_pb2 as pb
+from quorate.executor.rpc import workers_pb2 as pb
+from quorate.executor.running.remote_workers import wire
 from quorate.testing import MemoryClient
 from tests.dispatch.one_node import OneNode, only
 

@@ -28,7 +28,7 @@ from quorate.cluster.values.formats.log_record import (
 )
 from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.cluster.values.log.queues import UNREADABLE, QueueId
-from quorate.executor.encoding.payload import CallShape
+from quorate.executor.values.encoding.payload import CallShape
 
 pytestmark = pytest.mark.unit
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.node.submitting.call_check import call_refusal
-from quorate.executor.encoding.payload import CallShape
+from quorate.executor.values.encoding.payload import CallShape
 
 pytestmark = pytest.mark.unit
 

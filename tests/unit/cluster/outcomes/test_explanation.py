@@ -11,7 +11,7 @@ from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
 from quorate.executor import Lane, TaskPlace
-from quorate.executor.stats import RunningTask
+from quorate.executor.values.stats import RunningTask
 
 pytestmark = pytest.mark.unit
 

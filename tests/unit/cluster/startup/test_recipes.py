@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.settings import NodeSettings, read_settings
-from quorate.executor.capacity.pressure import MEMORY_SHARE_MAX
+from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_MAX
 
 pytestmark = pytest.mark.unit
 

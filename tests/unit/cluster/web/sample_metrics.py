@@ -24,7 +24,7 @@ from quorate.cluster.values.views import (
     RunsView,
 )
 from quorate.cluster.web.metrics import NodeMetrics
-from quorate.executor.histogram import Histogram
+from quorate.executor.values.histogram import Histogram
 
 OPEN_METRICS = "application/openmetrics-text; version=1.0.0"
 

@@ -10,7 +10,7 @@ import pytest
 
 from quorate.executor.engine.intake import COMMANDS_MAX, HELD_TASKS_MAX, Intake
 from quorate.executor.errors import ExecutorFull, ExecutorStopped
-from quorate.executor.task import Lane, Task
+from quorate.executor.values.task import Lane, Task
 
 pytestmark = pytest.mark.unit
 

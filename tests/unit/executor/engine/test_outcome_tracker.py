@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor.encoding.payload import encode_value
 from quorate.executor.engine.check_outcome import check_outcome
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
+from quorate.executor.engine.owner_commands import STOPPED
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.labels import Labels
-from quorate.executor.owner_commands import STOPPED
-from quorate.executor.pools.instructions import Send, Start
-from quorate.executor.runners.exit_statuses import KillReason
+from quorate.executor.running.runners.exit_statuses import KillReason
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools.instructions import Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.task import Answer, Form, Lane, Outcome, Status, Task
+from quorate.executor.values.encoding.payload import encode_value
+from quorate.executor.values.task import Answer, Form, Lane, Outcome, Status, Task
 
 pytestmark = pytest.mark.unit
 

@@ -13,10 +13,10 @@ from quorate.executor.engine.source_versions import SourceVersions
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.source import Source, of_modules
-from quorate.executor.labels.labels import Labels
-from quorate.executor.pools.instructions import Send, Start
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools.instructions import Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.task import Status, Task
+from quorate.executor.values.task import Status, Task
 
 pytestmark = pytest.mark.unit
 

@@ -9,7 +9,7 @@ import pytest
 from quorate.executor.engine.source_versions import RUNS, TRIAL_S, SourceState, SourceVersions
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Kind, Source, of_modules
-from quorate.executor.task import Form
+from quorate.executor.values.task import Form
 
 pytestmark = pytest.mark.unit
 

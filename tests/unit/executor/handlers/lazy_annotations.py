@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from quorate import Batch, Call, Context, PayloadError, checks, convert, handler
 from quorate.celery import Celery
 from quorate.executor import testing
-from quorate.executor.worker_process.submitted_functions import SubmittedFunctions
+from quorate.executor.running.worker_process.submitted_functions import SubmittedFunctions
 
 if TYPE_CHECKING:
     from decimal import Decimal

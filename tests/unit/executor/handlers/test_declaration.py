@@ -6,7 +6,7 @@ import pytest
 
 from quorate.executor import CheckTerms, CheckWhen, Guarantee, Handler, HandlerError, Lane, Retry, handler
 from quorate.executor.errors import FrameError
-from quorate.executor.ipc.frames import FRAME_BYTES_MAX, FrameReader, encode_frame
+from quorate.executor.running.ipc.frames import FRAME_BYTES_MAX, FrameReader, encode_frame
 
 pytestmark = pytest.mark.unit
 

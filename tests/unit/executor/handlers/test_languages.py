@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import CheckTerms, Guarantee, Handler, HandlerError, Lane, Retry
-from quorate.executor.languages import java, native
-from quorate.executor.languages.declared_options import read_options
-from quorate.executor.languages.find_java import find_java, jvm_library
+from quorate.executor.running.languages import java, native
+from quorate.executor.running.languages.declared_options import read_options
+from quorate.executor.running.languages.find_java import find_java, jvm_library
 
 pytestmark = pytest.mark.unit
 

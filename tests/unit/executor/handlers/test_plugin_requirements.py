@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.executor.plugins.plugin_store import _required
+from quorate.executor.handlers.plugins.plugin_store import _required
 
 pytestmark = pytest.mark.unit
 

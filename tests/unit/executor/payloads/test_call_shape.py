@@ -6,7 +6,7 @@ import msgpack
 import pytest
 
 from quorate.executor import PayloadError, decode_arguments, encode_arguments
-from quorate.executor.encoding.payload import READ_WHOLE_BYTES, CallShape, call_shape
+from quorate.executor.values.encoding.payload import READ_WHOLE_BYTES, CallShape, call_shape
 
 pytestmark = pytest.mark.unit
 

@@ -23,8 +23,8 @@ from typing_extensions import TypeAliasType
 
 from quorate import PayloadError, convert
 from quorate.executor import decode_arguments, decode_value, encode_arguments, encode_value
-from quorate.executor.encoding.payload import decode_call
-from quorate.executor.encoding.time_zones import join_zones, split_zones
+from quorate.executor.values.encoding.payload import decode_call
+from quorate.executor.values.encoding.time_zones import join_zones, split_zones
 
 pytestmark = pytest.mark.unit
 

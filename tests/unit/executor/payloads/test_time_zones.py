@@ -20,8 +20,8 @@ from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_task
 from quorate.cluster.values.schedule import Schedule
 from quorate.executor import decode_value, encode_arguments, encode_value
-from quorate.executor.encoding.payload import CallShape, call_shape
-from quorate.executor.encoding.time_zones import join_zones
+from quorate.executor.values.encoding.payload import CallShape, call_shape
+from quorate.executor.values.encoding.time_zones import join_zones
 from tests.chaos.upgrades.versioned_node import unpack_release
 
 pytestmark = pytest.mark.unit

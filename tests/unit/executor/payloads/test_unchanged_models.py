@@ -24,11 +24,11 @@ from typing_extensions import ReadOnly, TypedDict
 
 from quorate import Batch, Call, PayloadError, convert, handler
 from quorate.executor import decode_arguments, decode_value, encode_arguments, encode_value, testing
-from quorate.executor.encoding.payload import decode_call, model_refusal, with_keyword
-from quorate.executor.encoding.time_zones import encode_zones, join_zones, split_zones, without_repairs
 from quorate.executor.handlers.annotated_parameters import encode_for
 from quorate.executor.handlers.registry import registered
-from quorate.executor.worker_process.calls import HandlerCall, InvalidCall
+from quorate.executor.running.worker_process.calls import HandlerCall, InvalidCall
+from quorate.executor.values.encoding.payload import decode_call, model_refusal, with_keyword
+from quorate.executor.values.encoding.time_zones import encode_zones, join_zones, split_zones, without_repairs
 from tests.property.parsers.damage import wrong_fields
 
 pytestmark = pytest.mark.unit
@@ -410,7 +410,7 @@ RELEASED = """
 import sys, pydantic
 from quorate import convert
 from quorate.executor import decode_value, encode_arguments, encode_value
-from quorate.executor.encoding import payload
+from quorate.executor.values.encoding import payload
 assert payload.__file__.startswith(sys.argv[1]), payload.__file__
 class Patch(pydantic.BaseModel):
     name: str | None = None

@@ -18,8 +18,8 @@ import pytest
 from pydantic import BaseModel
 
 from quorate.executor import PayloadError, decode_value, encode_arguments, encode_value
-from quorate.executor.encoding.payload import decode_call
-from quorate.executor.typed_values.conversion import convert
+from quorate.executor.values.encoding.payload import decode_call
+from quorate.executor.values.typed_values.conversion import convert
 
 pytestmark = pytest.mark.unit
 

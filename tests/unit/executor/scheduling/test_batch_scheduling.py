@@ -9,11 +9,11 @@ from dataclasses import replace
 import pytest
 
 from quorate.executor import Batch, Capacity, Handler
-from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
-from quorate.executor.lanes.handler_queue import CALL_BYTES_MAX
-from quorate.executor.pools.instructions import Instruction
 from quorate.executor.scheduling.backlog import QUEUE_IDLE_S
-from quorate.executor.task import Form, Lane, Level, Limits, Sample
+from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
+from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX
+from quorate.executor.scheduling.pools.instructions import Instruction
+from quorate.executor.values.task import Form, Lane, Level, Limits, Sample
 from tests.unit.executor.scheduling.test_capacity import LONG, capacity, desk_of, surplus, tune
 from tests.unit.executor.scheduling.test_scheduler import Desk, sends
 

@@ -8,15 +8,15 @@ from dataclasses import replace
 import pytest
 
 from quorate.executor import Capacity, Obstacle, ObstacleKind
-from quorate.executor.capacity.admission import STARTING_TASKS_MAX
-from quorate.executor.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.engine.intake import Intake
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Kind, Source
 from quorate.executor.scheduling.backlog import QUEUE_IDLE_S
+from quorate.executor.scheduling.capacity.admission import STARTING_TASKS_MAX
+from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.scheduling.capacity_view import SURPLUS_S
-from quorate.executor.stats import MemoryUse
-from quorate.executor.task import Form, Lane, Limits, Task
+from quorate.executor.values.stats import MemoryUse
+from quorate.executor.values.task import Form, Lane, Limits, Task
 from tests.unit.executor.scheduling.test_scheduler import Desk
 
 pytestmark = pytest.mark.unit

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor.capacity.demand import MEAN_UNKNOWN_S, QUEUE_TASKS_MAX, LaneMean, queue_tasks, room
+from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S, QUEUE_TASKS_MAX, LaneMean, queue_tasks, room
 
 pytestmark = pytest.mark.unit
 

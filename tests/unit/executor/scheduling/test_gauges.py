@@ -10,9 +10,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from quorate.executor.system import gauges
-from quorate.executor.system.control_groups import ControlGroups
-from quorate.executor.system.gauges import Gauges
+from quorate.executor.running.system import gauges
+from quorate.executor.running.system.control_groups import ControlGroups
+from quorate.executor.running.system.gauges import Gauges
 
 pytestmark = pytest.mark.unit
 
@@ -149,7 +149,7 @@ def test_a_real_group_is_found_by_the_process_in_it() -> None:
         (group / "memory.limit_in_bytes").write_text(str(300 * MIB))
         program = (
             "import os, sys; open(sys.argv[1] + '/cgroup.procs', 'w').write(str(os.getpid()));"
-            "from quorate.executor.system.control_groups import ControlGroups; print(*ControlGroups().memory())"
+            "from quorate.executor.running.system.control_groups import ControlGroups; print(*ControlGroups().memory())"
         )
         said = subprocess.run(
             [sys.executable, "-c", program, group], capture_output=True, text=True, timeout=60, check=True

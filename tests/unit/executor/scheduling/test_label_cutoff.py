@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.executor.capacity.reserve import reserve
-from quorate.executor.labels.cutoff import CUTOFFS_S, Load, delay_s, next_cutoff, slowdown
+from quorate.executor.scheduling.capacity.reserve import reserve
+from quorate.executor.scheduling.labels.cutoff import CUTOFFS_S, Load, delay_s, next_cutoff, slowdown
 
 pytestmark = pytest.mark.unit
 

@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.executor.labels.statistics import EDGES_S, Statistics, bucket
-from quorate.executor.task import Sample
+from quorate.executor.scheduling.labels.statistics import EDGES_S, Statistics, bucket
+from quorate.executor.values.task import Sample
 
 pytestmark = pytest.mark.unit
 

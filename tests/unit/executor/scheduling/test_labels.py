@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.labels.classifier import QUICK_RUNS
-from quorate.executor.labels.label_rows import IDLE_S, KINDS_MAX
-from quorate.executor.labels.labels import Labels
-from quorate.executor.task import Form, Label, Lane, Resource, Sample
+from quorate.executor.scheduling.labels.classifier import QUICK_RUNS
+from quorate.executor.scheduling.labels.label_rows import IDLE_S, KINDS_MAX
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.values.task import Form, Label, Lane, Resource, Sample
 
 pytestmark = pytest.mark.unit
 

@@ -6,7 +6,7 @@ from itertools import chain, repeat
 
 import pytest
 
-from quorate.executor.capacity.limiter import Limiter
+from quorate.executor.scheduling.capacity.limiter import Limiter
 from tests.lanes.services import SLOTS, FixedPool, Limited, Scheduled, Service
 
 pytestmark = pytest.mark.unit

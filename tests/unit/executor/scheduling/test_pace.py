@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor.task import Sample
-from quorate.executor.worker_process.reporting.meter import (
+from quorate.executor.running.worker_process.reporting.meter import (
     FREQUENT_RUN_STRIDE,
     FREQUENT_SAMPLES_S,
     SHORT_RUN_STRIDE,
@@ -13,6 +12,7 @@ from quorate.executor.worker_process.reporting.meter import (
     WARMUP_RUNS,
     TimingSampler,
 )
+from quorate.executor.values.task import Sample
 
 pytestmark = pytest.mark.unit
 

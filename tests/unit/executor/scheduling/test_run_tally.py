@@ -8,8 +8,8 @@ from hypothesis import strategies as st
 
 from quorate.executor import Sample
 from quorate.executor.handlers.guarantee import check_name
-from quorate.executor.histogram import EDGES_S, Histogram
 from quorate.executor.scheduling.run_tally import RunTally
+from quorate.executor.values.histogram import EDGES_S, Histogram
 
 pytestmark = pytest.mark.unit
 

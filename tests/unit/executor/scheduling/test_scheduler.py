@@ -9,14 +9,14 @@ import pytest
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Kind, Source
-from quorate.executor.labels.labels import Labels
-from quorate.executor.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
-from quorate.executor.pools.upkeep import ABANDONED_MAX, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
 from quorate.executor.scheduling.backlog import DEATHS_BEFORE_ISOLATION, QUEUE_IDLE_S
+from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.overrun_watch import BLOCKED_S_MAX, HARD_AFTER_S
+from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
+from quorate.executor.scheduling.pools.upkeep import ABANDONED_MAX, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.stats import MemoryUse
-from quorate.executor.task import Form, Lane, Level, Limits, Sample, Status, Task
+from quorate.executor.values.stats import MemoryUse
+from quorate.executor.values.task import Form, Lane, Level, Limits, Sample, Status, Task
 
 pytestmark = pytest.mark.unit
 

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor.capacity.pressure import CALM_S, Pressure
-from quorate.executor.capacity.reserve import Arrivals, reserve
-from quorate.executor.lanes.handler_queue import HandlerQueue
-from quorate.executor.pools.instructions import Resize
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.runner_load import Batch, RunnerLoad, RunnerState
-from quorate.executor.pools.sizing import THREADS_MAX, THREADS_MIN, Sizing
-from quorate.executor.stats import MemoryUse
-from quorate.executor.task import Form, Lane, Level, Sample, Task
+from quorate.executor.scheduling.capacity.pressure import CALM_S, Pressure
+from quorate.executor.scheduling.capacity.reserve import Arrivals, reserve
+from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
+from quorate.executor.scheduling.pools.instructions import Resize
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad, RunnerState
+from quorate.executor.scheduling.pools.sizing import THREADS_MAX, THREADS_MIN, Sizing
+from quorate.executor.values.stats import MemoryUse
+from quorate.executor.values.task import Form, Lane, Level, Sample, Task
 
 pytestmark = pytest.mark.unit
 

@@ -6,12 +6,12 @@ import itertools
 
 import pytest
 
-from quorate.executor.decision_log import DecisionLog
-from quorate.executor.pools.instructions import Drain, Instruction, Start
-from quorate.executor.pools.pool import Pool
-from quorate.executor.pools.runner_load import RunnerState
-from quorate.executor.pools.staffing import REPLACE_NICED_EVERY_S, Staffing
-from quorate.executor.task import Form
+from quorate.executor.scheduling.decision_log import DecisionLog
+from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Start
+from quorate.executor.scheduling.pools.pool import Pool
+from quorate.executor.scheduling.pools.runner_load import RunnerState
+from quorate.executor.scheduling.pools.staffing import REPLACE_NICED_EVERY_S, Staffing
+from quorate.executor.values.task import Form
 
 pytestmark = pytest.mark.unit
 

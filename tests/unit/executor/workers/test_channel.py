@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from quorate.executor.ipc.frames import FrameReader, Message, encode_frame
-from quorate.executor.runners.channel import Channel
+from quorate.executor.running.ipc.frames import FrameReader, Message, encode_frame
+from quorate.executor.running.runners.channel import Channel
 
 pytestmark = pytest.mark.unit
 

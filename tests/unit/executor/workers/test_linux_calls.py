@@ -6,8 +6,8 @@ import tempfile
 
 import pytest
 
-from quorate.executor.system.linux_calls import memory_file, pidfd_open
-from quorate.executor.worker_process.process_tree import resident_bytes
+from quorate.executor.running.system.linux_calls import memory_file, pidfd_open
+from quorate.executor.running.worker_process.process_tree import resident_bytes
 
 pytestmark = pytest.mark.unit
 

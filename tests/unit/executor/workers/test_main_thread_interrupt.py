@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from quorate.executor import TaskCancelled, TimeLimitExceeded
-from quorate.executor.worker_process.forms.main_thread_interrupt import MainThreadInterrupt
+from quorate.executor.running.worker_process.forms.main_thread_interrupt import MainThreadInterrupt
 
 pytestmark = pytest.mark.unit
 

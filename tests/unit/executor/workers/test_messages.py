@@ -8,8 +8,8 @@ import pytest
 
 from quorate.executor.errors import FrameError
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.ipc.frames import PROTOCOL
-from quorate.executor.runners.messages import (
+from quorate.executor.running.ipc.frames import PROTOCOL
+from quorate.executor.running.runners.messages import (
     AbandonedStopped,
     Heartbeat,
     RunnerMessage,

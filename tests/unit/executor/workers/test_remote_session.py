@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.executor.remote_workers.remote_session import GIVE_UP_S, RETURN_S, SILENCE_S, RemoteSession, SessionState
+from quorate.executor.running.remote_workers.remote_session import (
+    GIVE_UP_S,
+    RETURN_S,
+    SILENCE_S,
+    RemoteSession,
+    SessionState,
+)
 
 pytestmark = pytest.mark.unit
 

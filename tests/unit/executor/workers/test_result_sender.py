@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from quorate.executor.errors import TaskCancelled
-from quorate.executor.ipc.frames import FrameReader
-from quorate.executor.task import Status
-from quorate.executor.worker_process.reporting.failure_reports import FailureReports
-from quorate.executor.worker_process.reporting.output import Output
-from quorate.executor.worker_process.reporting.result_sender import ResultSender
+from quorate.executor.running.ipc.frames import FrameReader
+from quorate.executor.running.worker_process.reporting.failure_reports import FailureReports
+from quorate.executor.running.worker_process.reporting.output import Output
+from quorate.executor.running.worker_process.reporting.result_sender import ResultSender
+from quorate.executor.values.task import Status
 
 pytestmark = pytest.mark.unit
 

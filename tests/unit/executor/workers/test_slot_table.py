@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from quorate.executor.ipc.slot_table import LEASE_MARGIN_S, SLOTS_MAX, TABLE_BYTES, SlotTable
+from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S, SLOTS_MAX, TABLE_BYTES, SlotTable
 
 pytestmark = pytest.mark.unit
 

@@ -10,9 +10,9 @@ from typing import Any, cast
 
 import pytest
 
-from quorate.executor.worker_process.fork_guard import ForkGuard
-from quorate.executor.worker_process.forms.steps import MeasuredCoroutine
-from quorate.executor.worker_process.reporting.thread_clocks import Clocks, ThreadClocks
+from quorate.executor.running.worker_process.fork_guard import ForkGuard
+from quorate.executor.running.worker_process.forms.steps import MeasuredCoroutine
+from quorate.executor.running.worker_process.reporting.thread_clocks import Clocks, ThreadClocks
 from tests.timing import assert_fast_once
 
 pytestmark = pytest.mark.unit

@@ -5,7 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from quorate.executor import Status, owner_thread
+from quorate.executor import Status
+from quorate.executor.engine import owner_thread
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
 pytestmark = pytest.mark.unit

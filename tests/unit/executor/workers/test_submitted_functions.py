@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.executor.worker_process.submitted_functions import SubmittedFunctions
+from quorate.executor.running.worker_process.submitted_functions import SubmittedFunctions
 
 pytestmark = pytest.mark.unit
 

@@ -5,10 +5,16 @@ from __future__ import annotations
 import pytest
 
 from quorate.executor import CheckTerms, CheckWhen, Guarantee, Handler, HandlerError, Lane, Retry, Status, Task
-from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX, lost_value
-from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers.wire import as_messages, handler_terms, read_handlers, read_task_ends, run_message
-from quorate.executor.runners.messages import TasksDone, TasksEnded, TasksRecalled, parse_message
+from quorate.executor.rpc import workers_pb2 as pb
+from quorate.executor.running.remote_workers.wire import (
+    as_messages,
+    handler_terms,
+    read_handlers,
+    read_task_ends,
+    run_message,
+)
+from quorate.executor.running.runners.messages import TasksDone, TasksEnded, TasksRecalled, parse_message
+from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX, lost_value
 
 pytestmark = pytest.mark.unit
 

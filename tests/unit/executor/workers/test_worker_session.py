@@ -5,10 +5,16 @@ from __future__ import annotations
 import pytest
 
 from quorate.executor import Answer, CheckResult, Fault, Handler, Outcome, Status, Task, encode_value
-from quorate.executor.encoding.payload import PAYLOAD_BYTES_MAX
-from quorate.executor.remote_workers import workers_pb2 as pb
-from quorate.executor.remote_workers.wire import end_message, handler_terms, read_handlers, read_task_ends, run_message
+from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
+from quorate.executor.running.remote_workers.wire import (
+    end_message,
+    handler_terms,
+    read_handlers,
+    read_task_ends,
+    run_message,
+)
+from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
 
 pytestmark = pytest.mark.unit
 

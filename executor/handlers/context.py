@@ -1,0 +1,145 @@
+"""The context that a handler receives if it has a parameter named `context`."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+from quorate.executor.values.traces import traceparent_here
+
+NOTE_CHARS_MAX = 200
+
+
+class Context:
+    """Information about the current run of a task, and methods to report on it.
+
+    A handler receives a context if it has a parameter named `context`. The worker creates one for each run. In tests,
+    `quorate.testing.run` does the same.
+
+    Args:
+        key: The task's unique ID, which is the same in every attempt. Use it as an idempotency key.
+        attempt: Attempt number. It starts at 1 and increases, so it can serve as a fencing token.
+        handler: Name of the handler.
+        kind: The `kind` option of the submit, or an empty string.
+        trace: The W3C `traceparent` of the submit, or an empty string.
+        lost_attempts: Number of earlier attempts that ended without an outcome, for example because a worker died.
+        metadata: The value of `NewTask.metadata`, for libraries such as `quorate.celery`.
+        report: Function that receives the values passed to `progress`.
+        is_cancelled: Function that provides the value of `cancelled`.
+
+    Attributes:
+        key: The task's unique ID.
+        attempt: Attempt number.
+        handler: Name of the handler.
+        kind: The `kind` option of the submit.
+        lost_attempts: Number of earlier attempts that ended without an outcome.
+        metadata: The value of `NewTask.metadata`.
+    """
+
+    __slots__ = (
+        "_io_s",
+        "_is_cancelled",
+        "_report",
+        "_trace",
+        "attempt",
+        "handler",
+        "key",
+        "kind",
+        "lost_attempts",
+        "metadata",
+    )
+
+    def __init__(
+        self,
+        *,
+        key: int,
+        attempt: int,
+        handler: str,
+        kind: str = "",
+        trace: str = "",
+        lost_attempts: int = 0,
+        metadata: bytes = b"",
+        report: Callable[[float, float | None, str], None] = lambda done, total, note: None,
+        is_cancelled: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self.key = key
+        self.attempt = attempt
+        self.handler = handler
+        self.kind = kind
+        self.lost_attempts = lost_attempts
+        self.metadata = metadata
+        self._trace = trace
+        self._report = report
+        self._is_cancelled = is_cancelled
+        self._io_s = 0.0
+
+    def progress(self, done: float, total: float | None = None, note: str = "") -> None:
+        """Report the task's progress, which appears in its status.
+
+        The call is cheap, so you can make it as often as you like. At most five reports per second are sent, and the
+        latest one is always included.
+
+        Args:
+            done: Amount of work completed, in any unit.
+            total: Total amount of work, or `None` if unknown.
+            note: Short description, truncated to 200 characters.
+
+        Raises:
+            TypeError: `done` or `total` is not a number.
+            ValueError: `done` or `total` is infinite or NaN.
+        """
+        for name, value in (("done", done), ("total", 0 if total is None else total)):
+            if isinstance(value, bool) or not isinstance(value, int | float):
+                raise TypeError(f"progress: {name} is {value!r}; expected a number")
+            if not math.isfinite(value):
+                raise ValueError(f"progress: {name} is {value!r}; expected a finite number")
+        text = str(note)[:NOTE_CHARS_MAX].encode("utf-8", "replace").decode()
+        self._report(float(done), None if total is None else float(total), text)
+
+    @property
+    def cancelled(self) -> bool:
+        """Whether the task has been cancelled or has timed out. Poll this in code that exceptions cannot interrupt."""
+        return self._is_cancelled()
+
+    @property
+    def trace(self) -> str:
+        """The W3C `traceparent` to pass to other services, or an empty string if the submit was not traced.
+
+        Libraries that are instrumented with OpenTelemetry propagate it automatically.
+        """
+        return traceparent_here(self._trace)
+
+    @property
+    def logger(self) -> logging.Logger:
+        """A logger whose messages at level INFO and above are saved with the task.
+
+        Messages of other loggers are saved too, according to their own levels.
+        """
+        logger = logging.getLogger(f"task.{self.handler}")
+        if logger.level == logging.NOTSET:
+            logger.setLevel(logging.INFO)
+        return logger
+
+    @contextmanager
+    def io(self, name: str) -> Iterator[None]:
+        """Measure a `with` block as time spent waiting for I/O, as in `with context.io("smtp"): ...`.
+
+        Args:
+            name: Description of the operation, for readers of your code. It is not recorded.
+
+        Yields:
+            `None`.
+        """
+        started_s = time.perf_counter()
+        try:
+            yield
+        finally:
+            self._io_s += time.perf_counter() - started_s
+
+    @property
+    def io_s(self) -> float:
+        """Total seconds that this run has spent in completed `io` blocks."""
+        return self._io_s

@@ -1,0 +1,160 @@
+"""Authentication between a node and its remote workers, with TLS certificates or a token.
+
+Without certificates, traffic is unencrypted, so the node listens only on loopback unless `insecure` is set.
+"""
+
+from __future__ import annotations
+
+import hmac
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import grpc
+
+from quorate.executor.errors import ExecutorError
+from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials
+from quorate.executor.running.remote_workers.tls_diagnosis import diagnose_tls, load_ssl_context
+from quorate.executor.values.text.text_files import UnreadableFile, read_text_file
+
+TOKEN_VARIABLE = "QUORATE_WORKERS_TOKEN"
+TOKEN_CHARS_MIN = 16
+_HEADER, _SCHEME = "authorization", "Bearer "
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Access:
+    """TLS certificates and an optional token with which a node and its remote workers authenticate each other.
+
+    The worker verifies the node with `ca`. The node verifies the worker's token if it has one configured, and otherwise
+    the worker's certificate. Without certificates, the connection is not encrypted.
+
+    Attributes:
+        ca: PEM file with the certificate of the cluster's certificate authority.
+        certificate: PEM file with this side's certificate. A worker that uses a token does not need one.
+        key: PEM file with the unencrypted private key of `certificate`.
+        token: Shared secret that workers send to the node. See `read_token`.
+    """
+
+    ca: Path | None = None
+    certificate: Path | None = None
+    key: Path | None = None
+    token: str | None = field(default=None, repr=False)
+
+    def server(self) -> grpc.ServerCredentials | None:
+        """Build the gRPC credentials for a node.
+
+        Returns:
+            The credentials, or `None` (no encryption) unless all three files are set.
+
+        Raises:
+            ExecutorError: A file is unreadable or invalid.
+        """
+        if self.certificate is None or self.key is None or self.ca is None:
+            return None
+        return RenewedCredentials(
+            self.ca, self.certificate, self.key, requires_certificate=self.token is None
+        ).credentials()
+
+    def client(self) -> grpc.ChannelCredentials | None:
+        """Build the gRPC credentials for a worker.
+
+        Returns:
+            The credentials, or `None` (no encryption) if `ca` is not set.
+
+        Raises:
+            ExecutorError: A file is unreadable or invalid, or `certificate` is set without `key` and `ca`.
+        """
+        # Validate the files first, because gRPC aborts the process on a bad key.
+        load_ssl_context(self.ca, self.certificate, self.key)
+        if self.ca is None:
+            return None
+        return grpc.ssl_channel_credentials(
+            root_certificates=_read(self.ca),
+            private_key=None if self.key is None else _read(self.key),
+            certificate_chain=None if self.certificate is None else _read(self.certificate),
+        )
+
+    def contents(self) -> tuple[bytes, ...]:
+        """Read the three files, so that a caller can detect a renewal.
+
+        Returns:
+            The contents of `ca`, `certificate` and `key`. A file that is not set or cannot be read gives empty bytes.
+        """
+        found = []
+        for path in (self.ca, self.certificate, self.key):
+            try:
+                found.append(b"" if path is None else path.read_bytes())
+            except OSError:
+                found.append(b"")
+        return tuple(found)
+
+    def trouble_with(self, node: str) -> str | None:
+        """Diagnose a failed connection by attempting a TLS handshake with the node.
+
+        Args:
+            node: The node's `host:port`.
+
+        Returns:
+            A description of the TLS problem, or `None` if TLS is not the cause or the node is unreachable.
+
+        Raises:
+            ExecutorError: A file is unreadable or invalid.
+        """
+        context = load_ssl_context(self.ca, self.certificate, self.key)
+        return diagnose_tls(node, context, has_certificate=self.certificate is not None)
+
+    def headers(self) -> tuple[tuple[str, str], ...]:
+        """Return the gRPC metadata that carries the token, or an empty tuple if there is no token."""
+        return () if self.token is None else ((_HEADER, _SCHEME + self.token),)
+
+    def lets_in(self, headers: Iterable[tuple[str, str | bytes]]) -> bool:
+        """Verify the token of an incoming call.
+
+        Args:
+            headers: The call's gRPC metadata.
+
+        Returns:
+            `True` if the metadata contains the correct token, or if no token is configured.
+        """
+        if self.token is None:
+            return True
+        presented = next((value for name, value in headers if name == _HEADER), "")
+        text = presented.encode() if isinstance(presented, str) else presented
+        return hmac.compare_digest(text, (_SCHEME + self.token).encode())
+
+
+def read_token(file: Path | None) -> str | None:
+    """Read the token for remote workers from a file or from the environment.
+
+    Args:
+        file: The file that contains the token, or `None` to read `$QUORATE_WORKERS_TOKEN`.
+
+    Returns:
+        The token without surrounding whitespace, or `None` if there is no file and the variable is not set.
+
+    Raises:
+        ExecutorError: The file cannot be read, or the token is not at least 16 printable ASCII characters.
+    """
+    try:
+        found = os.environ.get(TOKEN_VARIABLE) if file is None else read_text_file(file, or_latin_1=True)
+    except UnreadableFile as error:
+        raise ExecutorError(f"{file} {error}") from None
+    if found is None:
+        return None
+    token = found.strip()
+    where = TOKEN_VARIABLE if file is None else str(file)
+    if len(token) < TOKEN_CHARS_MIN or not token.isascii() or not token.isprintable():
+        raise ExecutorError(
+            f"the token in {where} is invalid: it needs at least {TOKEN_CHARS_MIN} printable ASCII characters; "
+            "generate one with `openssl rand -hex 32`"
+        )
+    return token
+
+
+def _read(path: Path) -> bytes:
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise ExecutorError(f"{path} cannot be read: {error.strerror}") from None

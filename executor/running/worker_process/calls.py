@@ -1,0 +1,366 @@
+"""Resolves a task to a function call, and converts the call's return value or exception to a result.
+
+A task arrives with the name of a function and encoded arguments. The worker then takes three steps:
+
+1. `CallResolver.find` looks up the name, and returns the function wrapped in a `HandlerCall`.
+2. The `HandlerCall` decodes the arguments for the function.
+3. After the function has run, `result_bytes` encodes its return value, or `describe_failure` describes its exception.
+
+An unknown name or undecodable arguments raise `InvalidCall`, with a message for the submitter.
+
+The name refers to one of the following:
+
+- A handler, which was loaded when the worker started. A *foreign* handler is in another language, such as Java or C.
+- A handler's check.
+- A *submitted function*, which was passed to `Executor.submit` and need not be declared with `@handler`.
+"""
+
+from __future__ import annotations
+
+import inspect
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from types import TracebackType
+from typing import Any
+
+from quorate.executor.errors import HandlerError, PayloadError, RetryLater, TaskCancelled, TimeLimitExceeded
+from quorate.executor.handlers.call import Call
+from quorate.executor.handlers.context import Context
+from quorate.executor.handlers.foreign import ForeignError
+from quorate.executor.handlers.guarantee import checked_handler
+from quorate.executor.handlers.parameter_types import ParameterTypes
+from quorate.executor.handlers.registry import RegisteredHandler
+from quorate.executor.retries import MISFIT, class_names
+from quorate.executor.running.ipc.task_fields import ARGUMENTS
+from quorate.executor.running.worker_process.check_call import check_as_handler
+from quorate.executor.running.worker_process.django_connections import closing_connections
+from quorate.executor.running.worker_process.lazy_results import running_to_end, unfinished_work
+from quorate.executor.running.worker_process.reporting.meter import TimingSampler
+from quorate.executor.running.worker_process.submitted_functions import SubmittedFunctions
+from quorate.executor.running.worker_process.task_context import TaskContext
+from quorate.executor.values.encoding.payload import (
+    decode_arguments,
+    decode_call,
+    encode_arguments,
+    encode_lost,
+    encode_value,
+)
+from quorate.executor.values.encoding.time_zones import split_zones
+from quorate.executor.values.task import Fault, Status
+
+ERROR_CHARS_MAX = 2_000
+TRACEBACK_CHARS_MAX = 16_000
+CACHED_CALLS_MAX = 10_000  # bounds `CallResolver`'s cache, whose keys include text that submitters choose
+NO_ARGUMENTS = encode_arguments((), {})
+CLASSES_MAX = 16  # class names reported per error
+_NO_RETRY = Fault(is_final=True)  # for a call that cannot be made
+# Leading traceback frames from these modules are omitted. asyncio is included because it runs the coroutines.
+_INTERNAL_MODULES = ("quorate.executor.running.worker_process.", "asyncio.")
+_NO_KWARGS: Mapping[str, Any] = {}
+
+Interrupt = type[TimeLimitExceeded] | type[TaskCancelled]  # an exception raised in a running task to stop it
+
+
+class InvalidCall(Exception):
+    """The call cannot be made. The message becomes the task's error."""
+
+
+class UnknownHandler(InvalidCall):
+    """No handler has this name."""
+
+
+class LeaseNotHeld(InvalidCall):
+    """The task did not start, because the node's lease has ended."""
+
+
+class TaskExpired(InvalidCall):
+    """The task did not start, because it had expired."""
+
+
+class UnfinishedWork(InvalidCall):
+    """The handler returned work that has not run and that the worker cannot run, such as a list of coroutines."""
+
+
+class HandlerCall:
+    """A function, prepared once so that it can be called for many tasks.
+
+    Attributes:
+        interrupt_foreign: Stops a foreign handler, in which no Python exception can be raised. It is `None` for
+            a Python handler.
+        is_plain: Whether the handler is synchronous, takes no `context` argument and has no time limit.
+        sampler: Decides which runs are measured.
+        types: Converts arguments to the annotated types of their parameters.
+    """
+
+    def __init__(self, registered: RegisteredHandler, handler: str) -> None:
+        self.registered = registered
+        self.handler = handler
+        self.interrupt_foreign = None if registered.foreign is None else registered.foreign.interrupt
+        self.is_async = registered.declaration.is_async
+        self.function = running_to_end(registered.function, is_async=self.is_async)
+        self.timeout_s = registered.declaration.timeout_s
+        self.time_limit = registered.time_limit
+        self.batch = registered.declaration.batch
+        self.is_plain = not (self.is_async or registered.wants_context or self.timeout_s is not None)
+        self.sampler = TimingSampler()
+        self.types = ParameterTypes(registered)
+        self._context_index = _context_position(registered)
+        self._is_context_positional_only = _context_is_positional_only(registered)
+
+    def call_plain(self, encoded: bytes) -> Any:
+        """Decode the arguments and call the function. This fast path requires `is_plain`."""
+        args, kwargs = self._decoded(encoded)
+        return self.function(*args, **kwargs)
+
+    def bind(self, context: TaskContext) -> tuple[Sequence[Any], Mapping[str, Any]]:
+        """Return the `args` and `kwargs` for calling `function` with the task in `context`. Raises `InvalidCall`."""
+        if self.interrupt_foreign is not None:
+            # A foreign handler decodes the msgpack data itself. Strip the time zone names that may accompany it.
+            return (split_zones(context.fields[ARGUMENTS])[0], context), _NO_KWARGS
+        return self.arguments(context.fields[ARGUMENTS], context.make)
+
+    def arguments(self, encoded: bytes, context: Callable[[], Context]) -> tuple[list[Any], dict[str, Any]]:
+        """Decode a Python handler's arguments. Raises `InvalidCall`.
+
+        `context` is a factory, which is called only if the handler needs a `Context` argument.
+        """
+        args, kwargs = ([], {}) if encoded == NO_ARGUMENTS else self._decoded(encoded)
+        if self.registered.wants_context:
+            if not self._has_context(args, kwargs):
+                self._add_context(args, kwargs, context())
+            elif self.registered.is_declared:
+                # A submitter may pass a value for `context` only to a function that is not declared with `@handler`.
+                raise InvalidCall(
+                    f"{self.handler}: the 'context' argument is supplied by the worker; do not pass it when you submit "
+                    "the task"
+                )
+        return args, kwargs
+
+    def batch_item(self, encoded: bytes, context: Context) -> Call:
+        """Decode one task for the list that a batch handler receives. Raises `InvalidCall`."""
+        args, kwargs = self._decoded(encoded)
+        return Call(tuple(args), kwargs, context)
+
+    def _decoded(self, encoded: bytes) -> tuple[list[Any], dict[str, Any]]:
+        """Decode the arguments, and convert them to their annotated types where needed. Raises `InvalidCall`."""
+        try:
+            args, kwargs, typed = decode_call(encoded)  # `typed` lists the arguments that held a dataclass or model
+            if typed or self.types.converts_all:
+                self.types.convert(args, kwargs, typed)
+        except PayloadError as error:
+            raise InvalidCall(f"PayloadError: {error}") from None
+        return args, kwargs
+
+    def _add_context(self, args: list[Any], kwargs: dict[str, Any], context: Context | None) -> None:
+        """Insert the context, which submitters omit: `def f(context, a)` is submitted with only `a`."""
+        index = self._context_index
+        if index is not None and len(args) >= index:
+            args.insert(index, context)
+        else:
+            kwargs["context"] = context
+
+    def _has_context(self, args: list[Any], kwargs: dict[str, Any]) -> bool:
+        """Return whether the submitter's arguments already include a value for `context`."""
+        if self._is_context_positional_only:
+            return False
+        if self.registered.is_declared or "context" in kwargs or self.registered.signature is None:
+            return "context" in kwargs
+        # A function without `@handler` may also have been given its `context` by position.
+        try:
+            return "context" in self.registered.signature.bind_partial(*args, **kwargs).arguments
+        except TypeError:
+            return False
+
+    def mismatch(self, error: BaseException, encoded: bytes) -> str | None:
+        """Return a message if `error` was caused by arguments that do not match the signature, or else `None`."""
+        signature = self.registered.signature if self.batch is None else None
+        # A traceback that reaches the handler's code means that the call itself was valid.
+        if type(error) is not TypeError or signature is None or _handler_traceback(error) is not None:
+            return None
+        try:
+            args, kwargs = decode_arguments(encoded)
+            if self.registered.wants_context and not self._has_context(args, kwargs):
+                self._add_context(args, kwargs, None)
+            signature.bind(*args, **kwargs)
+        except TypeError as mismatch:
+            name = self.handler
+            return _error_text(
+                f"TypeError: wrong arguments for handler {name!r}, declared as {name}{signature}: {mismatch}"
+            )
+        except PayloadError:
+            return None
+        return None
+
+
+def _context_position(registered: RegisteredHandler) -> int | None:
+    """Return the position of the `context` parameter, or `None` if it is passed by keyword."""
+    if not registered.is_declared or registered.signature is None:
+        return None
+    for index, parameter in enumerate(registered.signature.parameters.values()):
+        if parameter.name == "context":
+            return None if parameter.kind is parameter.KEYWORD_ONLY else index
+    return None
+
+
+def _context_is_positional_only(registered: RegisteredHandler) -> bool:
+    """Return whether `context` is positional-only, so that a keyword of that name is an ordinary argument."""
+    if not (registered.is_declared and registered.wants_context and registered.signature is not None):
+        return False
+    return registered.signature.parameters["context"].kind is inspect.Parameter.POSITIONAL_ONLY
+
+
+class CallResolver:
+    """Finds the functions that this process can call: `handlers`, their checks, and submitted functions.
+
+    It caches one `HandlerCall` per handler and `kind`.
+    """
+
+    def __init__(self, handlers: Mapping[str, RegisteredHandler], *, is_worker: bool = False) -> None:
+        self._handlers = handlers
+        self._is_worker = is_worker
+        self._functions = SubmittedFunctions()
+        self._cache: dict[tuple[str, str], HandlerCall] = {}
+
+    def announce(self, functions: Sequence[tuple[str, str, str | None]]) -> None:
+        """Record the name, module and file of each submitted function. The node sends these before the tasks."""
+        for name, module, file in functions:
+            self._functions.announce(name, module, file)
+
+    def peek(self, handler: str, kind: str) -> HandlerCall | None:
+        """Return the cached call, or `None` if `find` is needed and may import a module."""
+        return self._cache.get((handler, kind))
+
+    def find(self, handler: str, kind: str) -> HandlerCall:
+        """Return the call, or raise `InvalidCall`. The first lookup of a submitted function imports its module."""
+        call = self._cache.get((handler, kind))
+        if call is None:
+            call = HandlerCall(self._registered(handler), handler)
+            # Only a worker process closes Django's database connections. If a task runs in the caller's process, such
+            # as in a test, the connections belong to the caller.
+            if self._is_worker:
+                call.function = closing_connections(call.function, is_async=call.is_async)
+            if len(self._cache) >= CACHED_CALLS_MAX:
+                self._cache.clear()
+            self._cache[(handler, kind)] = call
+        return call
+
+    def _registered(self, handler: str) -> RegisteredHandler:
+        """Look the name up as a handler, then as a handler's check, and then as a submitted function."""
+        registered = self._handlers.get(handler)
+        if registered is None and (name := checked_handler(handler)) is not None:
+            declared = self._handlers.get(name)
+            registered = None if declared is None else check_as_handler(declared)
+        if registered is None:
+            try:
+                registered = self._functions.find(handler)
+            except HandlerError as error:
+                raise InvalidCall(_error_text(f"HandlerLoadError: {error}")) from None
+        if registered is None:
+            raise UnknownHandler(f"no handler is named {handler!r} in this worker")
+        return registered
+
+
+def result_bytes(name: str, value: object) -> bytes | None:
+    """Encode a handler's return value, or return `None` for `None`.
+
+    A value that cannot be encoded does not fail the task, because the handler has already done its work. It is replaced
+    by a placeholder that raises `ValueLost` when it is decoded. If the value is work that has not run yet, such as a
+    list of coroutines, `UnfinishedWork` is raised instead.
+    """
+    if value is None:
+        return None
+    try:
+        return encode_value(value)
+    except Exception as error:  # encoding can run the value's own code
+        require_finished(name, value)
+        reason = str(error) if isinstance(error, PayloadError) else f"{type(error).__name__}: {error}"
+        return encode_lost(utf8_safe(f"the return value of {name!r} cannot be sent: {reason}"))
+
+
+def require_finished(name: str, value: object) -> None:
+    """Raise `UnfinishedWork` if the return value of the handler `name` contains work that has not run."""
+    if (work := unfinished_work(value)) is not None:
+        raise UnfinishedWork(
+            f"handler {name!r} returned {work}, so the task is not done; await or run that work inside the handler"
+        ) from None
+
+
+def describe_failure(
+    name: str, call: HandlerCall | None, error: BaseException, encoded: bytes, why: Interrupt | None
+) -> tuple[Status, str, str | None, Fault | None]:
+    """Return the status, message, traceback and fault of a task that raised `error`.
+
+    The `Fault` holds the facts about the failure that the retry policy needs. `encoded` holds the task's arguments.
+    `why` is `TimeLimitExceeded` or `TaskCancelled` if the worker stopped the task, and otherwise `None`.
+    """
+    match error:
+        case LeaseNotHeld():  # the task is handed back without having started
+            return Status.RETURNED, str(error), None, None
+        case TaskExpired():
+            return Status.EXPIRED, str(error), None, None
+        case UnknownHandler():  # another node, or a newer worker, may know it
+            return Status.UNKNOWN_HANDLER, _error_text(str(error)), None, None
+        case InvalidCall():
+            return Status.FAILED, _error_text(str(error)), None, _NO_RETRY
+    mismatch = call.mismatch(error, encoded) if call is not None else None
+    if mismatch is not None:
+        # `MISFIT` makes the retry policy try again, because another version of the handler may accept the arguments.
+        return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))
+    if why is not None and issubclass(why, TimeLimitExceeded):
+        limit = "timeout_s" if call is None else f"{call.time_limit.option} of {call.timeout_s}"
+        text = f"handler {name!r} ran longer than its {limit}"
+        return Status.TIMED_OUT, text, _trace(error), None
+    if why is TaskCancelled:
+        return Status.CANCELLED, f"the task of handler {name!r} was cancelled", _trace(error), None
+    hint = call.types.hint(error) if call is not None else ""
+    return Status.FAILED, _error_text(_message(error) + hint), _trace(error), _fault(error)
+
+
+def _fault(error: BaseException) -> Fault:
+    """Describe the error for the retry policy, or return an empty `Fault` if inspecting it raises."""
+    if isinstance(error, ForeignError):
+        classes = tuple(map(utf8_safe, error.classes[:CLASSES_MAX]))
+        return Fault(classes, error.after_s, error.is_final)
+    try:
+        classes = tuple(map(utf8_safe, class_names(type(error))[:CLASSES_MAX]))
+        if isinstance(error, RetryLater):
+            return Fault(classes, float(error.after_s), next_arguments=error.next_arguments)
+        return Fault(classes)
+    except BaseException:
+        return Fault()
+
+
+def utf8_safe(text: str) -> str:
+    """Replace characters that cannot be encoded as UTF-8."""
+    return text.encode("utf-8", "replace").decode()
+
+
+def _error_text(text: str) -> str:
+    return utf8_safe(text[:ERROR_CHARS_MAX])
+
+
+def _message(error: BaseException) -> str:
+    try:
+        message = str(error)
+    except BaseException as broken:
+        message = f"(its message cannot be shown: {type(broken).__name__})"
+    return _error_text(message if isinstance(error, ForeignError) else f"{type(error).__name__}: {message}")
+
+
+def _trace(error: BaseException) -> str | None:
+    """Format the traceback without the worker's leading frames."""
+    if isinstance(error, ForeignError):
+        return None if error.trace is None else utf8_safe(error.trace[-TRACEBACK_CHARS_MAX:])
+    try:
+        lines = traceback.format_exception(type(error), error, _handler_traceback(error))
+        return utf8_safe("".join(lines)[-TRACEBACK_CHARS_MAX:])
+    except BaseException:
+        return None
+
+
+def _handler_traceback(error: BaseException) -> TracebackType | None:
+    """Return the traceback from the first frame outside the worker and asyncio, or `None` if there is none."""
+    trace = error.__traceback__
+    while trace is not None and str(trace.tb_frame.f_globals.get("__name__", "")).startswith(_INTERNAL_MODULES):
+        trace = trace.tb_next
+    return trace

@@ -1,0 +1,162 @@
+"""Runs one task in a worker's event loop (see `loop_form.py`), and reports its result.
+
+`run` looks up the handler, starts its timeout and awaits it. `interrupt` cancels the handler after a timeout or a
+cancellation request. Finally, `send_result` reports the return value or the exception to the node.
+
+The handler's coroutine is awaited through a wrapper from `steps.py`. If the handler calls `fork`, the wrapper makes the
+child process exit, so that the child cannot act as the worker. For a sample of the runs, the wrapper also measures the
+handler's cost. Measuring every run would be too slow.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+from quorate.executor.handlers.context import Context
+from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt, InvalidCall
+from quorate.executor.running.worker_process.forms.steps import GuardedCoroutine, MeasuredCoroutine
+from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
+from quorate.executor.running.worker_process.reporting.output import Capture
+from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
+from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.task_context import TaskContext
+from quorate.executor.running.worker_process.traced_call import traced
+from quorate.executor.values.task import Sample
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LoopServices:
+    """What all tasks of a loop share. `on_end` is called when a handler ends, and `on_timeout` at its timeout."""
+
+    services: WorkerServices
+    inbox: TaskInbox
+    clocks: ThreadClocks
+    on_end: Callable[[CoroutineTask], None]
+    on_timeout: Callable[[CoroutineTask], None]
+
+
+@dataclass(slots=True, eq=False)
+class CoroutineTask:
+    """A task that runs in the event loop.
+
+    Attributes:
+        _shared: What all tasks of this worker share.
+        number: The number by which the node identifies this run.
+        row: The task's row in the slot table.
+        fields: The `Task` as a list.
+        capture: Collects the handler's output.
+        started_count_if_alone: How many tasks the worker had started when this task began, or 0 if another task was
+            running then. If the worker's count is the same at the end, this task ran alone.
+        call: The handler's function and settings, once they have been looked up.
+        interrupted: Why the task was interrupted (a timeout or a cancellation), if it was. It is set at most once.
+    """
+
+    _shared: LoopServices
+    number: int
+    row: int
+    fields: list[Any]
+    started_count_if_alone: int
+    capture: Capture = field(init=False)
+    asyncio_task: asyncio.Task[None] | None = None
+    call: HandlerCall | None = None
+    interrupted: Interrupt | None = None
+    _value: object = None
+    _error: BaseException | None = None
+    _context: TaskContext | None = None
+    _measured: MeasuredCoroutine | None = None  # set only if this run is measured
+    _sample: Sample | None = None
+    _timer: asyncio.TimerHandle | None = None
+    _is_in_handler: bool = False  # whether the handler is running and can be cancelled
+
+    def __post_init__(self) -> None:
+        self.capture = self._shared.services.output.capture()
+        self.capture.task = self.fields
+
+    def interrupt(self, why: Interrupt) -> None:
+        """Cancel the handler. If it has not started yet, `_start_handler` sees `interrupted` and does not start it."""
+        self.interrupted = why
+        if self._is_in_handler and self.asyncio_task is not None:
+            self.asyncio_task.cancel()
+
+    async def run(self) -> None:
+        """Run the handler, and record its return value or any exception that it raises."""
+        services = self._shared.services
+        services.output.enter(self.capture)
+        try:
+            self._value = await self._start_handler()
+        except BaseException as error:
+            self._error = error
+            if self.interrupted is not None:
+                services.programs.kill(self.fields)
+        # Clear the task's start time and lease, so that a later crash of the process is not attributed to this task.
+        services.slot_table.starts[self.row] = 0.0
+        services.leases.leave(self.row)
+        self._is_in_handler = False
+        if self._timer is not None:
+            self._timer.cancel()
+        if self._measured is not None:
+            self._sample = self._measure(self._measured)
+        if self._context is not None:
+            self._context.end()
+        self._shared.on_end(self)
+
+    def _start_handler(self) -> GuardedCoroutine:
+        """Create the handler's coroutine, start its timer, and return an awaitable that runs it."""
+        services = self._shared.services
+        _, _, _, name, arguments, kind, _, lease, expires_ms, *_ = self.fields
+        self.call = call = services.find_call(self.row, name, kind)
+        if not call.is_async:
+            raise InvalidCall(f"handler {name!r} is not a coroutine function, but the node sent it to an event loop")
+        args, kwargs = call.arguments(arguments, self._make_context)
+        if self.interrupted is not None:
+            raise asyncio.CancelledError
+        if lease or expires_ms:  # a lease is the node's time-limited right to run the task
+            services.admit(self.row, lease, expires_ms)  # raises if the lease or the task has expired
+        call.sampler.runs_until_sample -= 1
+        coroutine = traced(call, self.fields)(*args, **kwargs)
+        if call.timeout_s is not None:
+            event_loop = asyncio.get_running_loop()
+            self._timer = event_loop.call_later(call.timeout_s, self._shared.on_timeout, self)
+        self._is_in_handler = True
+        if call.sampler.runs_until_sample > 0:  # this run is not measured
+            return GuardedCoroutine(coroutine, services.fork_guard)
+        self._measured = MeasuredCoroutine(coroutine, services.fork_guard, self._shared.clocks)
+        return self._measured
+
+    def _make_context(self) -> Context:
+        """Create the task's context. This is called only for a handler that takes one.
+
+        A context forms a reference cycle, so creating one for every task would add work for the garbage collector.
+        """
+        reports = self._shared.services.side_thread.reports
+        self._context = TaskContext(self.number, self.fields, reports, lambda: self.interrupted is not None)
+        return self._context.make()
+
+    def _measure(self, measured: MeasuredCoroutine) -> Sample:
+        """Build the run's `Sample`, and let the handler's `sampler` choose the next run to measure."""
+        assert self.call is not None
+        ran_alone = self.started_count_if_alone == self._shared.inbox.started_count
+        sample = Sample(
+            wall_s=measured.wall_s,
+            cpu_s=measured.cpu_s,
+            blocked_s=max(0.0, measured.wall_s - measured.cpu_s - measured.run_queue_s),
+            run_queue_s=measured.run_queue_s,
+            io_s=0.0 if self._context is None else min(self._context.io_s, measured.wall_s),
+            step_s=measured.longest_s,
+            exact=ran_alone,
+        )
+        self.call.sampler.add_sample(sample, time.monotonic())
+        return sample
+
+    def send_result(self) -> None:
+        """Add the return value or the exception to the results that are sent to the node."""
+        results, sample, output = self._shared.services.results, self._sample, self.capture.take()
+        if self._error is None:
+            results.succeed(self.number, self.fields, self._value, sample, output)
+        else:
+            interrupt = self.interrupted if isinstance(self._error, asyncio.CancelledError) else None
+            results.fail(self.number, self.fields, self.call, self._error, interrupt, sample, output)

@@ -1,0 +1,313 @@
+"""The simplest form of worker process: it runs one task at a time, on the main thread.
+
+The main thread receives a list of numbered tasks, calls their handlers in order, and buffers the results. A handler
+that is declared as a batch handler gets the whole list in one call instead.
+
+Before each call, the main thread records the task in the slot table, from which the node can tell which task caused a
+crash. Except in a batch, this form uses only row 0.
+
+The side thread carries out the node's commands. It can recall a task that has not started, so that the task runs
+elsewhere. It can also interrupt the running task, by having an exception raised in it. The side thread does both under
+the lock that the main thread takes to start a task, so each task is either run or recalled, never both and never
+neither.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+import time
+from collections.abc import Awaitable, Iterator, Sequence
+from typing import Any
+
+from quorate.executor.running.waiting import set_wait_listener
+from quorate.executor.running.worker_process.calls import NO_ARGUMENTS, HandlerCall
+from quorate.executor.running.worker_process.forms.batch_run import BatchRun
+from quorate.executor.running.worker_process.forms.main_thread_interrupt import (
+    INTERRUPTED,
+    INTERRUPTS,
+    MainThreadInterrupt,
+)
+from quorate.executor.running.worker_process.lazy_results import set_awaitable_runner
+from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results
+from quorate.executor.running.worker_process.reporting.meter import Meter
+from quorate.executor.running.worker_process.reporting.result_sender import FLUSH_BYTES
+from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.task_context import TaskContext
+from quorate.executor.running.worker_process.traced_call import traced, traced_batch
+from quorate.executor.values.task import Sample
+
+FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
+TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing the timeout of a foreign (such as Java or C) handler
+IDLE_TICK_S = 0.5
+
+
+class ProcessForm:
+    """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `tick`."""
+
+    # Every form's heartbeat reports hanging tasks in these two attributes. Here they are always 0, because the node
+    # detects a hanging task through the slot table.
+    blocking_task = 0
+    abandoned = 0
+
+    def __init__(self, services: WorkerServices) -> None:
+        self._services = services
+        self._results = services.results
+        # Its `running` and `interrupted` attributes are task numbers, where 0 means no task.
+        self._interrupt = MainThreadInterrupt()
+        services.fork_guard.on_fork.append(self._interrupt.close)
+        self._capture = services.output.capture()
+        self._meter = Meter(is_alone=True)
+        self._lock = threading.Lock()
+        self._recalled: set[int] = set()
+        self._last_started = 0  # the highest task number that has started
+        self._current: HandlerCall | None = None
+        self._batch: BatchRun | None = None
+        self._sample: Sample | None = None  # the measurement of the current task, until it is reported
+        self._loop: asyncio.AbstractEventLoop | None = None
+        # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
+        set_wait_listener(lambda is_waiting: services.side_thread.post(["waits", self._interrupt.running, is_waiting]))
+        # If a synchronous handler returns an awaitable, run that in this worker's loop.
+        set_awaitable_runner(lambda awaitable: self.wait_for(self._interruptible(awaitable)))
+
+    def serve(self) -> None:
+        """Run tasks until the input is closed."""
+        for first_number, tasks in self._services.receive():
+            self._run(first_number, tasks)
+        self._results.flush_and_wait()
+
+    def wait_for(self, awaitable: Awaitable[Any]) -> Any:
+        """Run an awaitable to completion. Hooks and handlers share one loop, so they can share connections."""
+        if self._loop is None:
+            self._loop = asyncio.new_event_loop()
+            asyncio.set_event_loop(self._loop)
+        task = asyncio.ensure_future(awaitable, loop=self._loop)
+        try:
+            return self._loop.run_until_complete(task)
+        finally:
+            if not task.done():  # an interrupt was raised in the loop, outside the coroutine
+                task.cancel()
+                with contextlib.suppress(BaseException):
+                    self._loop.run_until_complete(task)
+
+    @property
+    def tick_interval_s(self) -> float:
+        return TIMEOUT_TICK_S if self._interrupt.has_foreign_deadline else IDLE_TICK_S
+
+    def recall(self, numbers: list[int]) -> list[int]:
+        """Withdraw those of the given tasks that have not started, and return their numbers."""
+        with self._lock:
+            recalled = [number for number in numbers if number > self._last_started]
+            self._recalled.update(recalled)
+        self._results.flush()  # the current task may be slow, so do not hold back earlier results
+        return recalled
+
+    def cancel(self, number: int) -> None:
+        """Interrupt a running task. A batch is interrupted only once all of its tasks have been cancelled."""
+        with self._lock:
+            if self._batch is None:
+                self._interrupt.cancel(number)
+                return
+            self._batch.cancel(number)
+            if self._interrupt.running and self._batch.is_cancelled:
+                self._interrupt.cancel(self._interrupt.running)
+
+    def resize(self, slots: int) -> None:
+        """Do nothing, because this form always has one slot."""
+
+    def tick(self, now_s: float) -> None:
+        """Send buffered results, and enforce the timeout of a foreign handler, which cannot receive exceptions."""
+        with self._lock:
+            self._interrupt.tick(now_s)
+        self._results.flush()
+
+    def _run(self, first: int, tasks: list[list[Any]]) -> None:
+        """Run tasks that were received together. They are numbered consecutively, starting at `first`.
+
+        An interrupt can be raised just before a handler starts or just after it ends, and so escape from `_run_each`.
+        It is then reported as that task's failure, and the remaining tasks still run.
+        """
+        waiting = enumerate(tasks, first)
+        self._services.output.process_capture = self._capture  # captures the output of all threads
+        while True:
+            try:
+                self._run_each(waiting)
+                break
+            except INTERRUPTS as error:  # a timeout or a cancellation
+                self._services.slot_table.starts[0] = 0.0
+                self._services.leases.leave(0)
+                self._report_failure(self._last_started, tasks[self._last_started - first], error)
+        self._services.output.process_capture = None
+        self._capture.take()  # discard output that was written after the last task was reported
+        self._results.flush()
+
+    def _run_each(self, waiting: Iterator[tuple[int, list[Any]]]) -> None:
+        """Run the tasks in order, and buffer the outcome of each.
+
+        An empty task costs only microseconds here, so for speed the steps are not split into methods, and attributes
+        are bound to locals.
+        """
+        services, results, interrupt, lock = self._services, self._results, self._interrupt, self._lock
+        slot_numbers, slot_starts, capture = services.slot_table.numbers, services.slot_table.starts, self._capture
+        leases, fork_guard, recalled = services.leases, services.fork_guard, self._recalled
+        done_numbers, monotonic = results.done, time.monotonic
+        last_handler = last_kind = None
+        call: HandlerCall | None = None
+        flushed_s = monotonic()
+        for number, task in waiting:
+            now_s = monotonic()
+            if now_s - flushed_s > FLUSH_S or results.unsent_bytes > FLUSH_BYTES:
+                results.flush()  # between tasks, so that no interrupt can split a frame
+                flushed_s = now_s = monotonic()
+
+            # Skip the task if it was recalled. Otherwise record it as running, for the side thread and for the node.
+            with lock:
+                if recalled and number in recalled:
+                    recalled.discard(number)
+                    continue
+                self._last_started = interrupt.running = number
+            capture.task = task
+            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _, _ = task  # the fields of `Task`
+            slot_numbers[0] = number
+            slot_starts[0] = now_s  # from here on, a crash is attributed to this task
+            try:
+                # Look up the function, unless the previous task had the same handler and kind.
+                if call is None or handler != last_handler or kind != last_kind:
+                    self._current = call = None  # so that a failed lookup is not reported with the previous handler
+                    self._current = call = services.find_call(0, handler, kind)
+                    if call.batch is not None:
+                        self._run_batch(call, (number, task), waiting)
+                        return
+                    last_handler, last_kind = handler, kind
+                if lease or expires_ms:  # a lease is the node's time-limited right to run the task
+                    services.admit(0, lease, expires_ms)  # raises if the lease or the task has expired
+
+                # Only some runs of a fast handler are measured.
+                sampler = call.sampler
+                sampler.runs_until_sample -= 1
+                # A plain handler is synchronous and has no context and no timeout. Call it directly, unless this run is
+                # measured or traced, or an earlier task's timeout timer must still be cleared.
+                if call.is_plain and sampler.runs_until_sample > 0 and not (trace or interrupt.is_timer_set):
+                    value = call.function() if arguments == NO_ARGUMENTS else call.call_plain(arguments)
+                else:
+                    value = self._call(call, number, task, is_measured=sampler.runs_until_sample <= 0)
+                if fork_guard.is_child:  # the handler called `fork`, and this is the child
+                    fork_guard.exit_child()  # before touching any shared state
+
+                # Record that no task is running, and buffer the result.
+                slot_starts[0] = 0.0
+                interrupt.running = 0
+                if lease:
+                    leases.leave(0)
+                if value is None and not capture.text:  # no result and no output, so the task's number is enough
+                    if self._sample is not None:
+                        results.samples.append([number, *self._sample])
+                        self._sample = None
+                    done_numbers.append(number)
+                else:
+                    sample, self._sample = self._sample, None
+                    results.succeed(number, task, value, sample, capture.take())
+            except BaseException as error:
+                if fork_guard.is_child:
+                    fork_guard.exit_child()  # before touching any shared state
+                slot_starts[0] = 0.0
+                interrupt.running = 0
+                leases.leave(0)
+                self._report_failure(number, task, error)
+
+    def _call(self, call: HandlerCall, number: int, task: list[Any], *, is_measured: bool) -> Any:
+        """Call a handler that needs a context, a timeout, a trace span, an event loop or a measurement."""
+        interrupt, fork_guard = self._interrupt, self._services.fork_guard
+        context = TaskContext(number, task, self._services.side_thread.reports, lambda: interrupt.interrupted == number)
+        args, kwargs = call.bind(context)
+        function = traced(call, task)
+        if is_measured:
+            self._meter.begin()
+        try:
+            interrupt.set_timeout(call.timeout_s, call.interrupt_foreign, call.time_limit.error)
+            if call.is_async:
+                return self.wait_for(self._interruptible(function(*args, **kwargs)))
+            return function(*args, **kwargs)
+        finally:
+            if fork_guard.is_child:
+                fork_guard.exit_child()
+            self._services.slot_table.starts[0] = 0.0
+            if is_measured:
+                self._sample = self._meter.end(io_s=context.io_s)
+                call.sampler.add_sample(self._sample, time.monotonic())
+            context.end()
+
+    def _run_batch(
+        self, call: HandlerCall, first: tuple[int, list[Any]], others: Iterator[tuple[int, list[Any]]]
+    ) -> None:
+        """Run the tasks that were sent together in one call of a batch handler.
+
+        `first` and each of `others` is a `(number, task)` pair.
+        """
+        interrupt, fork_guard = self._interrupt, self._services.fork_guard
+        with self._lock:
+            interrupt.running = 0
+            tasks = [first, *others]
+            remaining = [(number, task) for number, task in tasks if number not in self._recalled]
+            batch = self._batch = BatchRun(self._services, call, remaining)
+            self._recalled.difference_update(number for number, _ in tasks)
+            self._last_started, _ = tasks[-1]
+        first_number, _ = first
+        # Task numbers only increase, so an interrupted task belongs to this batch if its number is high enough.
+        items = batch.begin(is_interrupted=lambda: interrupt.interrupted >= first_number)
+        # `items` has an entry for each task that may start. `begin` has already reported the other tasks as failed.
+        if items:
+            # Interrupts and output belong to a single task, so the batch's first task represents the whole call.
+            number = next(iter(batch.members))
+            self._capture.task = batch.members[number].fields
+            function = traced_batch(call, [member.fields for member in batch.members.values()])
+            outcome: Sequence[object] | BaseException
+            self._meter.begin()
+            try:
+                try:
+                    interrupt.running = number
+                    if batch.is_cancelled:
+                        interrupt.cancel(number)
+                    interrupt.set_timeout(call.timeout_s)
+                    value = self.wait_for(self._interruptible(function(items))) if call.is_async else function(items)
+                finally:
+                    if fork_guard.is_child:
+                        fork_guard.exit_child()  # before touching any shared state
+                    interrupt.running = 0
+                outcome = batch_results(call.handler, value, len(items))
+            except BaseException as error:
+                outcome = error
+            sample, output = self._meter.end(io_s=batch.end()), self._capture.take()
+            if isinstance(outcome, BaseException):
+                if interrupt.interrupted == number:
+                    self._services.programs.kill(self._capture.task)
+                is_interrupted = isinstance(outcome, INTERRUPTED) and interrupt.interrupted == number
+                batch.raised(outcome, interrupt.why if is_interrupted else None, sample, output)
+            else:
+                batch.returned(outcome, sample, output)
+        with self._lock:
+            self._batch = None
+
+    async def _interruptible(self, awaitable: Awaitable[Any]) -> Any:
+        """Await the handler, and convert a cancellation by an interrupt into that interrupt's exception."""
+        number = self._interrupt.running
+        task: Any = asyncio.ensure_future(awaitable)
+        self._interrupt.attach((asyncio.get_running_loop(), task))
+        try:
+            return await task
+        except asyncio.CancelledError:
+            if self._interrupt.interrupted == number:
+                raise self._interrupt.why from None
+            raise
+        finally:
+            self._interrupt.attach(None)
+
+    def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
+        """Buffer a task's failure, with the reason for the interrupt if an interrupt caused `error`."""
+        if self._interrupt.interrupted == number:
+            self._services.programs.kill(task)
+        is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
+        why_interrupted = self._interrupt.why if is_interrupted else None
+        sample, self._sample = self._sample, None
+        self._results.fail(number, task, self._current, error, why_interrupted, sample, self._capture.take())

@@ -1,0 +1,191 @@
+"""One thread of a multithreaded worker process. It runs tasks, and other threads can interrupt it to stop a task.
+
+An *interrupt* is the exception `TimeLimitExceeded` or `TaskCancelled`, raised in this thread by another thread through
+`PyThreadState_SetAsyncExc`. It arrives at the next bytecode, which may be just after the handler has returned.
+Three rules keep a late interrupt from hitting the reporting code or the next task:
+
+1. An interrupt is sent at most once per task, under the lock, and only while `is_interruptible` is set.
+2. When the handler has ended, `_block_interrupts` clears that flag and withdraws an interrupt that has not arrived yet.
+3. `run` catches an interrupt that arrives between the handler's end and `_block_interrupts`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+from quorate.executor.running.ipc.task_fields import EXPIRES_MS, HANDLER, KIND, LEASE
+from quorate.executor.running.worker_process.call_here import raise_in_thread, withdraw_interrupt
+from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt
+from quorate.executor.running.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS
+from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
+from quorate.executor.running.worker_process.reporting.meter import Meter
+from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.task_context import TaskContext
+from quorate.executor.running.worker_process.traced_call import traced
+from quorate.executor.values.task import Sample
+
+
+class TaskThread:
+    """A thread and the state of its current task.
+
+    `work` is the thread's main loop, which `threads_form.py` supplies. It calls `run` for each task, and `park` while
+    there is none. The thread calls `watch_timeouts` whenever it starts a task that has a timeout.
+
+    Callers of `assign` and `interrupt` must hold the lock of `inbox`.
+
+    Attributes:
+        row: The thread's row in the slot table.
+        number: The number by which the node identifies the current task.
+        task: The fields of the current `Task`, as a list that is indexed with `HANDLER`, `KIND` and so on.
+        call: Its handler's function and options, once they have been looked up.
+        capture: Collects what the current task prints.
+        deadline_s: When the current task times out, on the monotonic clock.
+        is_brief: Whether the current task is expected to cost less than a thread switch.
+        is_interruptible: Whether the handler is running and can be interrupted.
+        interrupted: The interrupt that was requested for the current task, or None.
+        interrupted_s: When it was requested.
+        is_abandoned: Whether the task ignored its interrupt, so that another thread has replaced this one.
+    """
+
+    def __init__(
+        self,
+        row: int,
+        services: WorkerServices,
+        inbox: TaskInbox,
+        *,
+        work: Callable[[TaskThread], None],
+        watch_timeouts: Callable[[], None],
+    ) -> None:
+        self.row = row
+        self.number = 0
+        self.task: list[Any] = []
+        self.call: HandlerCall | None = None
+        self.capture = services.output.capture()
+        self.deadline_s = math.inf
+        self.is_interruptible = False
+        self.is_brief = False
+        self.is_abandoned = False
+        self.interrupted: Interrupt | None = None
+        self.interrupted_s = 0.0
+        self._services, self._inbox, self._watch_timeouts = services, inbox, watch_timeouts
+        self._table, self._leases, self._lock = services.slot_table, services.leases, inbox.lock
+        self._is_alone = False
+        self._started_count = 0  # `TaskInbox.started_count` when the current task was assigned
+        self._sample: Sample | None = None
+        self._wakeup = threading.Lock()  # used as a semaphore: `park` acquires it, and `wake` releases it
+        self._wakeup.acquire()
+        self._thread = threading.Thread(target=work, args=(self,), name=f"task-{row}", daemon=True)
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def park(self) -> None:
+        """Block until `wake` is called."""
+        self._wakeup.acquire()
+
+    def wake(self) -> None:
+        """End one call of `park`. Any thread can call this."""
+        self._wakeup.release()
+
+    def assign(self, number: int, task: list[Any], *, is_alone: bool, is_brief: bool) -> None:
+        """Set the thread's next task. `is_alone` means that no other task is running in the process."""
+        self.number, self.task, self.call = number, task, None
+        self.interrupted, self.deadline_s = None, math.inf
+        self._is_alone, self._started_count, self.is_brief = is_alone, self._inbox.started_count, is_brief
+
+    def interrupt(self, why: Interrupt, now_s: float) -> None:
+        """Interrupt the current task with `why`, unless it has already been interrupted."""
+        if self.interrupted is None:
+            self.interrupted, self.interrupted_s = why, now_s
+            if self.is_interruptible:
+                if self.call is not None and self.call.interrupt_foreign is not None:
+                    # A handler in Java or C cannot receive Python exceptions, and has its own function for this.
+                    self.call.interrupt_foreign(self._thread.ident or 0)
+                else:
+                    raise_in_thread(self._thread.ident or 0, why)
+
+    def _allow_interrupts(self) -> None:
+        """Allow interrupts in this thread. If one was requested before this call, raise it now."""
+        with self._lock:
+            if self.interrupted is not None:
+                raise self.interrupted
+            self.is_interruptible = True
+
+    def _block_interrupts(self) -> None:
+        """Block further interrupts, and stop attributing a crash of the process to this task."""
+        with self._lock:
+            if self.is_interruptible and self.interrupted is not None:
+                withdraw_interrupt()
+            self.is_interruptible = False
+            self._table.starts[self.row] = 0.0  # no start time means that no task is running in this row
+            self._leases.leave(self.row)
+
+    def run(self, number: int, task: list[Any], meter: Meter) -> None:
+        """Run a task and report its result, unless the thread has been abandoned in the meantime."""
+        value, self._sample = None, None
+        self.capture.task = task
+        error: BaseException | None = None
+        has_returned = False
+        try:
+            try:
+                self._allow_interrupts()
+                value = self._call(number, task, meter)
+                has_returned = True
+            except BaseException as raised:
+                error = raised
+            self._block_interrupts()
+        except INTERRUPTS as interrupt:
+            # The interrupt arrived between the handler's end and `_block_interrupts`. There is only one per task, so
+            # the second call is safe.
+            if error is None and not has_returned:  # otherwise the handler's own outcome counts
+                error = interrupt
+            self._block_interrupts()
+        if error is not None and self.interrupted is not None:
+            self._services.programs.kill(task)
+        if self.is_abandoned:
+            return
+        results, output = self._services.results, self.capture.take()
+        if error is None:
+            results.succeed(number, task, value, self._sample, output)
+        else:
+            # A Python handler ends with the interrupt itself, and a Java or C handler with `ForeignError`.
+            # `INTERRUPTED` covers both.
+            interrupted_by = self.interrupted if isinstance(error, INTERRUPTED) else None
+            results.fail(number, task, self.call, error, interrupted_by, self._sample, output)
+
+    def _call(self, number: int, task: list[Any], meter: Meter) -> Any:
+        """Look up the handler, set its deadline, call it and return its value. Only some runs are measured."""
+        services = self._services
+        self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
+        context = TaskContext(number, task, services.side_thread.reports, lambda: self.interrupted is not None)
+        args, kwargs = call.bind(context)
+        function = traced(call, task)
+        if task[LEASE] or task[EXPIRES_MS]:
+            # Raises if the task has expired, or the node has lost its lease.
+            services.admit(self.row, task[LEASE], task[EXPIRES_MS])
+        call.sampler.runs_until_sample -= 1
+        is_measured = call.sampler.runs_until_sample <= 0
+        if call.timeout_s is not None:
+            self.deadline_s = time.monotonic() + call.timeout_s
+            self._watch_timeouts()
+        if is_measured:
+            meter.begin()
+        try:
+            if call.is_async:
+                return asyncio.run(function(*args, **kwargs))
+            return function(*args, **kwargs)
+        finally:
+            if services.fork_guard.is_child:  # the handler called `fork`, and this is the child
+                services.fork_guard.exit_child()  # before touching any shared state
+            if is_measured:
+                # The measurement is exact if no other task ran in the process at any point.
+                is_exact = self._is_alone and self._inbox.started_count == self._started_count
+                # The process's side thread measures how long threads wait for the GIL (`probe_s`).
+                self._sample = meter.end(io_s=context.io_s, probe_s=services.side_thread.probe_s, exact=is_exact)
+                call.sampler.add_sample(self._sample, time.monotonic())
+            context.end()

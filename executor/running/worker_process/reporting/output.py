@@ -1,0 +1,197 @@
+"""Captures a task's output. Its tail is stored with the task, and each line is also sent to the node's log.
+
+`sys.stdout`, `sys.stderr` and the root logger write to the current capture. If tasks run concurrently, a context
+variable holds the capture of each thread or coroutine. Otherwise one capture applies to the whole process, which
+includes threads that the handler starts. Output outside a task goes to the real stderr, and the output of subprocesses
+is not captured.
+"""
+
+from __future__ import annotations
+
+import io
+import sys
+import threading
+from collections.abc import Sequence
+from contextvars import ContextVar
+from typing import Any, TextIO
+
+from quorate.executor.running.worker_process.reporting.task_lines import TaskLines
+from quorate.executor.values.text.log_lines import LoggedTask
+
+UNFINISHED_MAX = 32  # captures per report, which bounds its size
+OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
+
+
+class Capture:
+    """The tail of one task's output. Any thread can write to it.
+
+    `task` holds the fields of the running `Task`, in their order, and is used to label log lines. `lines` writes to the
+    node's log. If it is `None`, the output is only stored. The capture is a key of `changed` while it has new text.
+    """
+
+    __slots__ = ("_changed", "_lines", "_lock", "_partial_line", "task", "text")
+
+    def __init__(self, lines: TaskLines | None = None, changed: dict[Capture, None] | None = None) -> None:
+        self._changed = {} if changed is None else changed
+        self.text = ""
+        self.task: Sequence[Any] = ()
+        self._lines, self._partial_line = lines, ""
+        self._lock = threading.Lock()
+
+    def keep(self, text: str) -> None:
+        """Append text to the task's stored output."""
+        with self._lock:
+            self.text = (self.text + text[-OUTPUT_BYTES_MAX:])[-OUTPUT_BYTES_MAX:]
+            self._changed[self] = None
+
+    def print(self, text: str) -> None:
+        """Append text to the stored output, and write each completed line to the node's log."""
+        self.keep(text)
+        if self._lines is None:
+            return
+        with self._lock:
+            *ended, self._partial_line = (self._partial_line + text).split("\n")
+            if len(self._partial_line) > OUTPUT_BYTES_MAX:
+                ended, self._partial_line = [*ended, self._partial_line], ""
+        for line in ended:
+            self._lines.printed(line, self.name)
+
+    @property
+    def name(self) -> LoggedTask | None:
+        """The handler, key and attempt that label the task's log lines, or `None` outside a task."""
+        if not self.task:
+            return None
+        _, key, attempt, handler, *_ = self.task
+        return LoggedTask(handler, key, attempt)
+
+    def take(self) -> str | None:
+        """Return and clear the captured text, at most `OUTPUT_BYTES_MAX` bytes, or return `None` if there is none."""
+        if not self.text:
+            return None
+        if self._partial_line:
+            self.print("\n")
+        with self._lock:
+            text, self.text = self.text, ""
+            self._changed.pop(self, None)
+        return _tail(text)
+
+
+def _tail(text: str) -> str:
+    return text.encode("utf-8", "replace")[-OUTPUT_BYTES_MAX:].decode("utf-8", "ignore")
+
+
+class Output:
+    """Routes text to the current capture.
+
+    `process_capture` is the capture for all threads, in a process that runs one task at a time. If `lines` is `None`,
+    task output is not written to the node's log.
+    """
+
+    def __init__(self, lines: TaskLines | None = None) -> None:
+        self.process_capture: Capture | None = None
+        self.lines = lines
+        self.is_removed = False  # whether `remove` has restored the real streams
+        self._current: ContextVar[Capture | None] = ContextVar("quorate_task_output", default=None)
+        self._changed: dict[Capture, None] = {}  # an ordered set, so that all captures get their turn in a report
+        self._real: tuple[TextIO, TextIO] | None = None
+
+    def capture(self) -> Capture:
+        """Create a capture. It receives output once it is passed to `enter` or assigned to `process_capture`."""
+        return Capture(self.lines, self._changed)
+
+    def unfinished(self) -> list[tuple[int, str]]:
+        """Return the `seq` and the output so far of tasks that have written something since the last call."""
+        found = []
+        for capture in list(self._changed)[:UNFINISHED_MAX]:
+            self._changed.pop(capture, None)
+            task, text = capture.task, capture.text
+            if task and text and task is capture.task:  # otherwise, the task has ended in the meantime
+                found.append((task[0], _tail(text)))
+        return found
+
+    def enter(self, capture: Capture | None) -> None:
+        """Direct the output of the current thread or coroutine to `capture`."""
+        self._current.set(capture)
+
+    @property
+    def current(self) -> Capture | None:
+        return self._current.get() or self.process_capture
+
+    def write(self, text: str) -> None:
+        capture = self.current
+        if capture is not None:
+            capture.print(text)
+        else:
+            self.write_to_real_stderr(text)
+
+    def keep(self, text: str) -> None:
+        """Add text to the current capture without logging it."""
+        capture = self.current
+        if capture is not None and not self.is_removed:
+            capture.keep(text)
+
+    def write_to_real_stderr(self, text: str) -> None:
+        """Write text unchanged to the real stderr."""
+        if self._real is not None:
+            _, stderr = self._real
+            stderr.write(text)
+            stderr.flush()
+
+    def install(self) -> None:
+        """Replace `sys.stdout` and `sys.stderr`."""
+        self._real = (sys.stdout, sys.stderr)
+        sys.stdout, sys.stderr = OutputStream(self, sys.stdout), OutputStream(self, sys.stderr)
+
+    def remove(self) -> None:
+        """Restore the real streams in a forked child, where a capture's lock may be held forever."""
+        if self._real is not None:
+            sys.stdout, sys.stderr = self._real
+            self.is_removed = True
+
+
+class OutputStream(io.TextIOBase):
+    """A replacement for a standard stream that routes text by task. `fileno` returns the real descriptor."""
+
+    def __init__(self, output: Output, real: TextIO) -> None:
+        self._output = output
+        self._descriptor = real.fileno
+        self.buffer = _Bytes(output)
+
+    @property
+    def encoding(self) -> str:  # type: ignore[override]
+        return "utf-8"
+
+    @property
+    def errors(self) -> str:  # type: ignore[override]
+        return "replace"
+
+    def writable(self) -> bool:
+        return True
+
+    def fileno(self) -> int:
+        return self._descriptor()
+
+    def reconfigure(self, **settings: object) -> None:
+        """Accept the call that many scripts make. Captured output is always unbuffered UTF-8."""
+
+    def write(self, text: str) -> int:
+        if not isinstance(text, str):
+            raise TypeError(f"write() argument must be str, not {type(text).__name__}")
+        if text:
+            self._output.write(text)
+        return len(text)
+
+
+class _Bytes(io.RawIOBase):
+    """A replacement for `sys.stdout.buffer` that decodes bytes and captures them as text."""
+
+    def __init__(self, output: Output) -> None:
+        self._output = output
+
+    def writable(self) -> bool:
+        return True
+
+    def write(self, data: Any) -> int:
+        view = bytes(data)
+        self._output.write(view.decode("utf-8", "replace"))
+        return len(view)

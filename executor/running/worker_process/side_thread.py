@@ -1,0 +1,185 @@
+"""The *side thread* of a worker process: handles the node's commands, sends heartbeats, and exits if the node is gone.
+
+Only this thread writes to the control socket; other threads queue messages and wake it. It never waits for a task, so a
+worker whose handlers hang still sends heartbeats, follows commands and can exit.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import select
+import socket
+import sys
+import threading
+import time
+import traceback
+from collections import deque
+from collections.abc import Callable
+from typing import Protocol
+
+from quorate.executor.errors import TaskDied, TaskTimedOut
+from quorate.executor.handlers.failure import Failure
+from quorate.executor.running.ipc.frames import FrameReader, Message, encode_frame
+from quorate.executor.running.ipc.receiving import receive_bytes
+from quorate.executor.running.worker_process.process_tree import TreeMeter, resident_bytes
+from quorate.executor.running.worker_process.reporting.output import Output
+from quorate.executor.running.worker_process.reporting.progress_reports import ProgressReports
+from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
+from quorate.executor.running.worker_process.task_programs import TaskPrograms
+
+BEAT_EVERY_S = 0.5
+PROBE_S = 0.001  # the length of the sleep in `_probe`
+BROKEN_EXIT_CODE = 70
+
+
+class WorkerForm(Protocol):
+    """The part of a worker that runs tasks (see `forms/`), as the side thread sees it. No member may wait for a task.
+
+    `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `recall` gives back tasks
+    that have not started. Each heartbeat reports `blocking_task`, the number of the task that blocks the event loop or
+    0, and `abandoned`, the count of tasks that ignored a timeout or cancellation and are still running.
+    """
+
+    @property
+    def tick_interval_s(self) -> float: ...
+    @property
+    def blocking_task(self) -> int: ...
+    @property
+    def abandoned(self) -> int: ...
+
+    def recall(self, numbers: list[int]) -> list[int]: ...
+    def cancel(self, number: int) -> None: ...
+    def resize(self, slots: int) -> None: ...
+    def tick(self, now_s: float) -> None: ...
+
+
+class SideThread:
+    """The thread that serves the control socket.
+
+    Before each heartbeat, the thread *probes* the contention for the GIL: it sleeps briefly, and measures how late it
+    wakes up. `probe_s` is the last such delay, without the time spent waiting for a CPU core.
+
+    `failed` is called when the node reports that the process of a task has died. It must not block. The `output` of
+    running tasks is sent with the heartbeats.
+    """
+
+    def __init__(
+        self, control: socket.socket, failed: Callable[[Failure], None], output: Output, programs: TaskPrograms
+    ) -> None:
+        self._output, self._programs = output, programs
+        self.reports = ProgressReports(self.wake, time.monotonic)
+        self.probe_s = 0.0
+        self._control, self._failed = control, failed
+        self._wakeup = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+        self._messages: deque[list[object]] = deque()
+        self._received: deque[Message] = deque()  # commands, which wait here until a form is attached
+        self._sent = threading.Event()
+        self._form: WorkerForm | None = None
+        self._drain: Callable[[], None] = lambda: None
+        self._thread = threading.Thread(target=self._run, name="side", daemon=True)
+        self._thread.start()
+
+    def attach(self, form: WorkerForm, drain: Callable[[], None], hello: list[object]) -> None:
+        """Start serving `form`, and send the `hello` message that tells the node that this worker is ready.
+
+        `drain` is the function that stops the intake of tasks.
+        """
+        self._drain = drain
+        self._form = form
+        self._messages.appendleft(hello)
+        self.wake()
+
+    def post(self, message: list[object]) -> None:
+        """Queue a message for the node. Any thread can call this."""
+        self._messages.append(message)
+        self.wake()
+
+    def post_and_wait(self, message: list[object], timeout_s: float) -> None:
+        """Queue a message and wait up to `timeout_s` until it is sent."""
+        self._sent.clear()
+        self.post(message)
+        self._sent.wait(timeout_s)
+
+    def wake(self) -> None:
+        with contextlib.suppress(BlockingIOError):
+            os.eventfd_write(self._wakeup, 1)
+
+    def _run(self) -> None:
+        try:
+            self._serve()
+        except OSError:
+            os._exit(0)  # the control socket broke: the node is gone
+        except BaseException:
+            print("the worker is exiting because its control thread failed:", file=sys.__stderr__)
+            traceback.print_exc(file=sys.__stderr__)
+            os._exit(BROKEN_EXIT_CODE)
+
+    def _serve(self) -> None:
+        """Loop forever: wait for a command, a wakeup or a timer, do the work that is due, and send the messages."""
+        poller = select.poll()
+        poller.register(self._control, select.POLLIN)
+        poller.register(self._wakeup, select.POLLIN)
+        reader, clocks, tree = FrameReader(), ThreadClocks(), TreeMeter(self._programs.starter)
+        next_beat_s = next_tick_s = time.monotonic() + BEAT_EVERY_S
+        while True:
+            wait_s = max(0.0, min(next_beat_s, next_tick_s) - time.monotonic())
+            for descriptor, _ in poller.poll(wait_s * 1000 + 1):
+                if descriptor == self._wakeup:
+                    with contextlib.suppress(BlockingIOError):
+                        os.eventfd_read(self._wakeup)
+                    continue
+                data = receive_bytes(self._control)
+                if not data:  # the node has closed the socket
+                    os._exit(0)
+                self._received.extend(reader.feed(data))
+            form, now_s = self._form, time.monotonic()
+            if form is not None:
+                while self._received:
+                    self._handle_command(form, self._received.popleft())
+                if now_s >= next_tick_s:
+                    form.tick(now_s)
+                    next_tick_s = now_s + form.tick_interval_s
+                # The form may have shortened its interval since the tick was scheduled.
+                next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
+                if now_s >= next_beat_s:
+                    self._probe(clocks)
+                    own = resident_bytes(os.getpid()), self.probe_s, form.blocking_task, form.abandoned
+                    self._messages.append(["beat", *own, *tree.read()])
+                    if texts := self._output.unfinished():
+                        self._messages.append(["output", texts])
+                    next_beat_s = now_s + BEAT_EVERY_S
+            else:  # the handlers are still loading
+                next_beat_s = next_tick_s = now_s + BEAT_EVERY_S
+            self._send()
+
+    def _handle_command(self, form: WorkerForm, message: Message) -> None:
+        match message:
+            case ["recall", list(numbers)]:
+                self._messages.append(["recalled", form.recall(numbers)])
+            case ["cancel", int(number)]:
+                form.cancel(number)
+            case ["resize", int(slots)]:
+                form.resize(slots)
+            case ["died", str(handler), int(key), int(attempt), bool(is_timed_out), str(why)]:
+                error = TaskTimedOut(why) if is_timed_out else TaskDied(why)
+                self._failed(Failure(handler=handler, key=key, attempt=attempt, error=error))
+            case ["drain"]:
+                with contextlib.suppress(OSError):  # the node closed that side already
+                    self._drain()
+            case _:
+                raise ValueError(f"the node sent an unknown message: {message!r}")
+
+    def _probe(self, clocks: ThreadClocks) -> None:
+        """Sleep briefly, and set `probe_s` to the time that it then took to regain the GIL."""
+        start = clocks.begin()
+        time.sleep(PROBE_S)
+        elapsed = clocks.since(start)
+        self.probe_s = max(0.0, elapsed.wall_s - elapsed.run_queue_s - PROBE_S)
+
+    def _send(self) -> None:
+        while self._messages:
+            self._control.sendall(encode_frame(self._messages.popleft()))
+        for report in self.reports.take():
+            self._control.sendall(encode_frame(report))
+        self._sent.set()

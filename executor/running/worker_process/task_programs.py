@@ -1,0 +1,80 @@
+"""Records which task has started each program, and kills a task's programs if it times out or is cancelled.
+
+The kernel cannot tell which thread or coroutine a program belongs to, so `subprocess.Popen` is wrapped to record it.
+That also covers `subprocess.run` and asyncio's subprocesses. A program with a session of its own is left alone, and so
+is one that a start hook has started.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import os
+import signal
+import subprocess
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from quorate.executor.running.worker_process.process_tree import Process, descendants, read_process
+from quorate.executor.running.worker_process.reporting.output import Output
+
+PRUNE_AT_MIN = 64
+
+
+class TaskPrograms:
+    """The programs of a worker's tasks. A task is identified by its list of fields. Any thread can use this."""
+
+    def __init__(self, output: Output) -> None:
+        self._output = output  # knows the task of the current thread or coroutine
+        self._owners: dict[int, tuple[Process, Sequence[Any]]] = {}  # by process ID
+        self._prune_at = PRUNE_AT_MIN
+
+    def install(self) -> None:
+        """Start recording the programs of tasks."""
+        start, send_signal = subprocess.Popen.__init__, subprocess.Popen.send_signal
+
+        @functools.wraps(start)
+        def recording_start(program: subprocess.Popen[Any], /, *args: Any, **kwargs: Any) -> None:
+            try:
+                start(program, *args, **kwargs)
+            finally:  # also if an interrupt arrives just after the fork
+                capture, pid = self._output.current, getattr(program, "pid", None)
+                if capture is not None and pid and (process := read_process(pid)):
+                    self._record([process], capture.task)
+
+        @functools.wraps(send_signal)
+        def recording_signal(program: subprocess.Popen[Any], sig: int) -> None:
+            # After an interrupt, `subprocess.run` kills only the shell. Its children could then no longer be found.
+            if owner := self._owners.get(program.pid):
+                self._record(descendants(program.pid), owner[1])
+            send_signal(program, sig)
+
+        subprocess.Popen.__init__ = recording_start  # type: ignore[method-assign,assignment]
+        subprocess.Popen.send_signal = recording_signal  # type: ignore[method-assign,assignment]
+
+    def starter(self, program: Process) -> int | None:
+        """Return the `seq` of the task that has started the program, or `None` if no task has."""
+        process, task = self._owners.get(program.pid, (program, ()))
+        return task[0] if task and process.start_tick == program.start_tick else None
+
+    def kill(self, task: Sequence[Any]) -> None:
+        """Kill the task's programs and their descendants."""
+        own = [process for process, owner in self._owners.copy().values() if owner is task and _is_alive(process)]
+        in_session = [process for process in own if process.session == os.getsid(0)]
+        for process in [*in_session, *(each for parent in in_session for each in descendants(parent.pid))]:
+            with contextlib.suppress(OSError):
+                os.kill(process.pid, signal.SIGKILL)
+
+    def _record(self, processes: Iterable[Process], task: Sequence[Any]) -> None:
+        for process in processes:
+            self._owners[process.pid] = process, task
+        if len(self._owners) >= self._prune_at:
+            for process, _ in self._owners.copy().values():
+                if not _is_alive(process):
+                    self._owners.pop(process.pid, None)
+            self._prune_at = max(PRUNE_AT_MIN, 2 * len(self._owners))
+
+
+def _is_alive(process: Process) -> bool:
+    now = read_process(process.pid)
+    return now is not None and now.start_tick == process.start_tick

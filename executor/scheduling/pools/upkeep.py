@@ -1,0 +1,322 @@
+"""Creates and maintains the scheduler's pools of runners.
+
+Different tasks need different runners, so each source gets four pools, one per `Form`. The `PROCESS` pool runs one task
+per process. The other three are for I/O-bound tasks: `IO_PROCESS` also runs one task per process, `THREADS` runs many
+in threads, and `LOOP` runs many in an event loop. A source of remote workers has only one pool, and a handler can have
+a pool of its own (`own_pools.py`).
+
+Tasks wait for a slot in their handler's queue.
+
+The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
+
+- Updates each pool's reserve.
+- Applies the operator's limits.
+- Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is drained:
+  it finishes its tasks and exits.
+
+`Sizing` chooses the size of each pool for I/O-bound tasks, and `Staffing` decides which runners to start and drain.
+None of these classes touches a process. They append instructions, such as `Kill`, to the scheduler's list `out`.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+
+from quorate.executor.handlers.declaration import Handler
+from quorate.executor.handlers.source import Source
+from quorate.executor.scheduling.capacity.demand import BUFFER_S
+from quorate.executor.scheduling.capacity.pressure import Pressure
+from quorate.executor.scheduling.capacity.reserve import reserve
+from quorate.executor.scheduling.decision_log import DecisionLog
+from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.pools.instructions import Instruction, Kill
+from quorate.executor.scheduling.pools.own_pools import own_pool, runners_allowed
+from quorate.executor.scheduling.pools.pool import Pool, Pools
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState
+from quorate.executor.scheduling.pools.sizing import Sizing
+from quorate.executor.scheduling.pools.staffing import Staffing
+from quorate.executor.values.stats import MemoryUse
+from quorate.executor.values.task import Form, Limits, Resource, Sample, Status
+
+SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial values
+IO_PROCESSES_INITIAL = 4
+STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
+RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # a runner that grows by more is replaced
+ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
+JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
+GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
+
+
+class Upkeep:
+    """Owns the pools, one per source and form.
+
+    Args:
+        labels: Classes each handler's tasks as short or long and CPU-bound or I/O-bound, and chooses their form.
+        handlers: The loaded handlers, by name.
+        log: Receives each decision and its reason.
+        out: Receives the instructions.
+        next_runner: Returns the number for a new runner.
+        workers: How many long tasks may run concurrently in processes, unless `Limits.workers` overrides it.
+        cores: The number of CPU cores.
+    """
+
+    def __init__(
+        self,
+        labels: Labels,
+        handlers: Mapping[str, Handler],
+        log: DecisionLog,
+        out: list[Instruction],
+        next_runner: Callable[[], int],
+        *,
+        workers: int,
+        cores: int,
+    ) -> None:
+        self.pools: Pools = {}
+        self.pressure = Pressure()
+        self._labels = labels
+        self._handlers = handlers
+        self._log, self._out = log, out
+        self._workers, self._cores = workers, cores
+        self._limits = Limits()
+        self._staffing = Staffing(next_runner, log, out)
+        self._sizings: dict[Pool, Sizing] = {}  # for the pools of I/O-bound tasks
+        self._process_pools: list[Pool] = []  # the `Form.PROCESS` pools, which share one limit on long tasks
+        self._own_pools: list[Pool] = []  # of single handlers, including those that are draining
+        self._handler_count = -1  # the number of handlers when `activate_needed_pools` last looked
+
+    # Events.
+
+    def add(self, source: Source, *, is_warm: bool) -> None:
+        """Create the pools of a source. With `is_warm`, all their runners start before any task arrives."""
+        if source.is_remote:
+            pool = Pool(Form.THREADS, slots_per_runner=0, cores=self._cores, source=source, pressure=self.pressure)
+            pool.reserve = 0
+            self.pools[source, Form.THREADS] = pool
+            return
+        for form, slots_per_runner in SLOTS_PER_RUNNER.items():
+            pool = Pool(
+                form,
+                slots_per_runner=slots_per_runner,
+                cores=self._cores,
+                source=source,
+                is_warm=is_warm,
+                pressure=self.pressure,
+            )
+            if form is Form.IO_PROCESS:
+                pool.processes = pool.slots = IO_PROCESSES_INITIAL
+            # A new version of a source starts with the size of the old one.
+            for previous in [other for other in self.pools.values() if other.source.name == source.name]:
+                if previous.form is form and not previous.handler:
+                    pool.inherit(previous)
+            self.pools[source, form] = pool
+            if form is Form.PROCESS:
+                # These pools share one limit on long tasks. They also share this list, so each sees later additions.
+                pool.long_limit_pools = self._process_pools
+                self._process_pools.append(pool)
+            else:
+                self._sizings[pool] = Sizing(pool, cores=self._cores)
+        self.tune(self._limits)
+
+    def drop(self, source: Source, now: float) -> None:
+        """Drain a source's runners. Each of its pools is removed once the pool's last runner has exited."""
+        for pool in [pool for pool in self.pools.values() if pool.source == source]:
+            self._drop_pool(pool, f"{source} is no longer needed", now)
+
+    def update_own_pools(self, now: float) -> None:
+        """Give each handler that has workers of its own a pool for its current version, and drain the other pools."""
+        wanted = {(each.source, (name,)): each for name, each in self._handlers.items() if each.has_own_workers}
+        for pool in [pool for pool in self._own_pools if pool.key not in wanted and not pool.is_leaving]:
+            self._drop_pool(pool, f"{pool.handler!r} has another version", now)
+        for key, handler in wanted.items():
+            if key not in self.pools or self.pools[key].is_leaving:
+                self.pools[key] = own_pool(handler, self._cores)
+                self._own_pools.append(self.pools[key])
+
+    def _drop_pool(self, pool: Pool, why: str, now: float) -> None:
+        pool.is_leaving = True
+        for runner in pool.runners.values():
+            self._staffing.drain(runner, why, now)
+        self._remove_if_drained(pool)
+
+    def _remove_if_drained(self, pool: Pool) -> None:
+        if pool.is_leaving and not pool.runners:
+            if self.pools.get(pool.key) is pool:  # the source may have been added again
+                del self.pools[pool.key]
+            if pool in self._own_pools:
+                self._own_pools.remove(pool)
+            self._sizings.pop(pool, None)
+            if pool in self._process_pools:
+                self._process_pools.remove(pool)
+
+    def tune(self, limits: Limits) -> None:
+        """Apply the operator's limits."""
+        self._limits = limits
+        workers = self._workers if limits.workers is None else max(1, limits.workers)
+        for pool in self._process_pools:
+            pool.slots = workers + 1  # `workers` slots for long tasks, and one reserved for short tasks
+        for pool, sizing in self._sizings.items():
+            sizing.total_max = limits.loop_tasks_max if pool.form is Form.LOOP else limits.io_threads_max
+            sizing.bound()  # shrink the pool if it exceeds the new limit
+        for pool in self.pools.values():
+            if not (pool.source.is_remote or pool.handler):
+                pool.reserve = max(1, min(pool.reserve, pool.slots - 1))
+                pool.cores_per_runner = max(1, self._cores // workers)
+        self._update_label_slots()
+
+    def measured(self, pool: Pool, samples: Sequence[Sample], count: int) -> None:
+        """Record that `count` runs have finished in a pool. `samples` has the measurements of some of them."""
+        sizing = self._sizings.get(pool)
+        if sizing is not None and samples:
+            sizing.measured(samples, count)
+
+    def heartbeat(
+        self, pool: Pool, runner: RunnerLoad, rss_bytes: int, gil_wait_s: float, abandoned: int, now: float
+    ) -> None:
+        """Record a runner's heartbeat, and drain it if its memory has grown or it has abandoned too many threads.
+
+        `gil_wait_s` is how long its threads wait for the GIL. `abandoned` counts threads that could not be stopped.
+        """
+        if runner.rss_start_bytes == 0:
+            runner.rss_start_bytes = rss_bytes
+        runner.rss_bytes = rss_bytes
+        sizing = self._sizings.get(pool)
+        if sizing is not None:
+            sizing.gil_wait_s = gil_wait_s
+        grown_bytes = rss_bytes - runner.rss_start_bytes
+        # A handler's first run may load a model, which the next runner would load again. `count_finished` excuses that.
+        if grown_bytes > RSS_GROWTH_BYTES_MAX and all(batch.queue.handler in runner.done for batch in runner.batches):
+            self._staffing.drain(runner, f"its memory grew by {grown_bytes >> 20} MB", now, is_warning=True)
+        if abandoned >= ABANDONED_MAX:
+            self._staffing.drain(runner, f"{abandoned} of its threads were abandoned and are still running", now)
+
+    def count_finished(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
+        """Count a runner's finished tasks, and drain it when it reaches the handler's `recycle_after`."""
+        if handler not in runner.done:
+            runner.rss_start_bytes = 0
+        done = runner.done[handler] = runner.done.get(handler, 0) + tasks
+        declared = self._handlers.get(handler)
+        if declared is None or declared.recycle_after is None:
+            return
+        fraction = runner.number * GOLDEN_RATIO % 1  # between 0 and 1, and different for each runner
+        jitter_factor = 1 + JITTER * (2 * fraction - 1)  # between 0.9 and 1.1
+        if done >= max(1, int(declared.recycle_after * jitter_factor)):
+            self._staffing.drain(runner, f"it has run {done} tasks of {handler!r}, which sets recycle_after", now)
+
+    def retire(self, runner: RunnerLoad, why: str, now: float) -> None:
+        """Drain a runner, and log `why`."""
+        self._staffing.drain(runner, why, now)
+
+    def arrived(self, pool: Pool, runner: RunnerLoad) -> None:
+        """Add a remote runner to its pool."""
+        pool.runners[runner.number] = runner
+        pool.slots += runner.slots
+
+    def resized(self, pool: Pool, runner: RunnerLoad, slots: int) -> None:
+        """Record that a remote runner has changed its number of slots."""
+        pool.slots += slots - runner.slots
+        pool.resize(runner, slots)
+
+    def gone(self, pool: Pool, runner: RunnerLoad, now: float, *, early: bool, why: str) -> None:
+        """Remove a runner that has exited. If it exited `early`, before it ran a task, the next start is delayed."""
+        if pool.source.is_remote:
+            pool.slots -= runner.slots
+        was_draining = runner.state is RunnerState.DRAINING
+        wait_s = self._staffing.gone(pool, runner, now, early=early and not was_draining)
+        if wait_s is not None:
+            pool.failure = why or "a worker exited"
+        self._remove_if_drained(pool)
+        if not was_draining:
+            decision = "replace" if wait_s is None else f"replace in {wait_s:.1f} s"
+            self._log.note(now, f"runner {runner.number} ({pool.form})", decision, why or "the runner exited")
+
+    def update_pressure(self, memory: MemoryUse, cpu_pressure: float, now: float) -> None:
+        """Apply new readings of memory use and CPU pressure, and log the resulting decisions."""
+        long_slots = max((pool.long_slots for pool in self._process_pools), default=1)
+        runners = (runner for pool in self.pools.values() for runner in pool.runners.values())
+        programs_bytes = sum(use.memory_bytes for runner in runners for _, use in runner.programs)
+        self.pressure.record_base(memory.used_bytes - programs_bytes)
+        for decision, why in self.pressure.update(memory, cpu_pressure, long_slots, now):
+            self._log.note(now, "node", decision, why)
+
+    # Periodic work.
+
+    def activate_needed_pools(self) -> None:
+        """Bring each handler's pool to full size before tasks arrive, if the pool is *warm* (see `add`).
+
+        This does nothing unless the number of handlers has changed.
+        """
+        if len(self._handlers) != self._handler_count:
+            self._handler_count = len(self._handlers)
+            for name, handler in list(self._handlers.items()):
+                pool = self.pools[handler.source, self._labels.form(name, "")]
+                if pool.is_warm and not handler.has_own_workers:
+                    pool.is_wanted = True  # keep at least one runner
+                    pool.is_used = True  # run at full size
+
+    def tick(self, now: float) -> None:
+        """Update reserves and pool sizes, drain surplus runners, and kill runners that take too long to start.
+
+        The scheduler calls this every half second.
+        """
+        self.activate_needed_pools()
+        for pool in self.pools.values():
+            # `pool.arrivals` measures, over successive time windows, how fast short and long work arrives.
+            has_window_ended = pool.arrivals.update_rates(now)
+            if has_window_ended and not pool.handler:
+                self._reserve(pool, now)
+                # The next reserve must also allow for tasks that still wait outside the executor, so count them as
+                # arrivals of the new window. Each lane adds at most `BUFFER_S` per slot.
+                for lane, backlog in pool.outside.items():
+                    pool.arrivals.add(min(backlog.work_s, BUFFER_S * pool.slots), is_long=lane.is_long)
+            sizing = self._sizings.get(pool)
+            if sizing is not None and pool.is_wanted:
+                for decision, why in sizing.tick(now):
+                    self._log.note(now, f"pool {pool.form}", decision, why)
+            self._staffing.shed(pool, now)  # drain an idle runner if the pool has had too many for a while
+            for runner in pool.runners.values():
+                if runner.state is RunnerState.STARTING and now - runner.started_s > STARTUP_S_MAX:
+                    runner.state = RunnerState.DOOMED
+                    why = f"runner {runner.number} did not become ready within {STARTUP_S_MAX:.0f} s"
+                    self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
+        self._update_label_slots()
+
+    def staff(self, now: float) -> None:
+        """Start and resize runners to match each pool's slots."""
+        for pool in self.pools.values():
+            if pool.handler:
+                self._staffing.staff(pool, now, at_most=runners_allowed(pool, self._own_pools))
+            else:
+                self._staffing.staff(pool, now)
+            sizing = self._sizings.get(pool)
+            if sizing is not None:
+                self._out += sizing.fit()  # the instructions that resize its runners
+
+    @property
+    def start_s(self) -> float:
+        """The earliest time at which a pool may retry a failed runner start, or infinity if no start has failed."""
+        return min((pool.start_at_s for pool in self.pools.values() if pool.failed_starts), default=math.inf)
+
+    def _reserve(self, pool: Pool, now: float) -> None:
+        """Recompute the pool's reserve from the rates at which short and long work arrives."""
+        before = pool.reserve
+        pool.reserve = reserve(slots=pool.slots, short=pool.arrivals.short, long=pool.arrivals.long)
+        if pool.source.is_remote and (pool.slots < 2 or not pool.arrivals.short):
+            # Unlike a local process pool, a remote pool has no extra slot for the reserve. Keep no reserve if it would
+            # take the only slot, or if no short tasks arrive to use it.
+            pool.reserve = 0
+        if pool.reserve != before:
+            self._log.note(
+                now,
+                f"pool {pool.form}",
+                f"reserve {before} -> {pool.reserve} of {pool.slots}",
+                f"arriving tasks need {pool.arrivals.short:.2f} slots for short work and {pool.arrivals.long:.2f} for "
+                "long work",
+            )
+
+    def _update_label_slots(self) -> None:
+        """Pass the slot counts to `Labels`, which uses them to choose the run time from which a task counts as long."""
+        cpu_slots = max((pool.slots for pool in self._process_pools), default=1)
+        self._labels.resize(Resource.CPU, cpu_slots)
+        active_io_pools = (pool for pool in self._sizings if pool.is_used)
+        self._labels.resize(Resource.IO, sum(pool.slots for pool in active_io_pools))

@@ -1,0 +1,171 @@
+"""Defines the *plain* values, which a payload can hold, and converts values of other types to them.
+
+`equal_value` makes only conversions whose result equals the original, such as `numpy.int64` to `int` or `OrderedDict`
+to `dict`. It is used for a task's arguments, which must arrive as the caller passed them.
+
+`nearest_value` also makes lossy conversions: a dataclass becomes a dict, and a `Path` a string. It is used for return
+values, because the task has already done its work and should not fail over a type. `typed_values/` also uses it for
+arguments whose types it restores later. `docs/use/handlers.md` lists the conversions.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping, Set
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from pathlib import PurePath
+from typing import Any, cast
+from uuid import UUID
+
+from quorate.executor.errors import PayloadError
+from quorate.executor.values.encoding.set_order import ordered_members
+
+# Each function copies the content of a subclass's instance. `str(value)` would call the subclass's own `__str__`.
+_COPIES: dict[Any, Callable[[Any], object]] = {
+    bool: bool,
+    int: int.__int__,
+    float: float.__float__,
+    str: str.__str__,
+    bytes: bytes.__bytes__,
+}
+_SCALAR_TYPES = tuple(_COPIES)
+_PLAIN = frozenset({type(None), bool, float, bytes, Decimal, UUID, date})  # every value of these types can be encoded
+_TEXT_MODULES = ("ipaddress", "pydantic.networks")  # their address and URL types are converted to strings
+DEPTH_MAX = 100
+_TOO_DEEP = f"nested deeper than {DEPTH_MAX} (or it contains itself); flatten it"
+
+
+def require_plain(value: object, path: str) -> None:
+    """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
+    if (problem := _first_problem(value, 0)) is not None:
+        where, why = path + problem[0], problem[1]
+        raise PayloadError(f"{where[:200] if why is _TOO_DEEP else where}: {why}")
+
+
+def _first_problem(value: Any, depth: int) -> tuple[str, str] | None:
+    """Return the path below `value` and the reason. Paths are built only then, because they cost more than the checks."""
+    kind = type(value)
+    if kind is str:
+        try:
+            value.encode()
+        except UnicodeEncodeError as error:
+            return "", f"the str is not valid Unicode ({error.reason}); send bytes"
+    elif kind is int:
+        if not -(2**63) <= value < 2**64:
+            return "", "the int has more than 64 bits; send it as str or Decimal"
+    elif kind in _PLAIN:
+        pass
+    elif kind is datetime:
+        if value.utcoffset() is None:
+            return "", "the datetime has no time zone; set one, such as tzinfo=timezone.utc"
+    elif depth >= DEPTH_MAX:
+        return "", _TOO_DEEP
+    elif kind is list or kind is tuple:
+        for index, item in enumerate(value):
+            if type(item) not in _PLAIN and (problem := _first_problem(item, depth + 1)):
+                return f"[{index}]{problem[0]}", problem[1]
+    elif kind is dict:
+        for name, item in value.items():
+            if type(name) is not str and type(name) is not int:
+                return "", f"a dict key is a {type(name).__name__}; use str or int keys"
+            if problem := _first_problem(name, depth + 1):
+                return f" key {name!r}", problem[1]
+            if problem := _first_problem(item, depth + 1):
+                return f"[{name!r:.100}]{problem[0]}", problem[1]
+    else:
+        return "", f"a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first"
+    return None
+
+
+def equal_value(value: object, depth: int = 0) -> object:
+    """Return an equal value of a supported type, or the value itself if there is none."""
+    if isinstance(value, Mapping) and has_repeated_keys(value):
+        return value
+    return _convert_with(value, equal_value, depth)
+
+
+def has_repeated_keys(mapping: Any) -> bool:
+    """Return whether a key has several values, as in a query string. A dict would keep only one of them."""
+    if type(mapping) is dict:
+        return False
+    if hasattr(type(mapping), "getlist"):  # Django, Werkzeug and Starlette
+        return any(len(mapping.getlist(name)) > 1 for name in mapping)
+    return len(dict(mapping.items())) < len(mapping)
+
+
+def nearest_value(value: object, depth: int = 0) -> object:
+    """Convert like `equal_value`, and also replace other types with their closest plain form."""
+    if isinstance(value, Enum) and not isinstance(value, _SCALAR_TYPES):
+        return nearest_value(value.value, depth + 1)
+    if isinstance(value, PurePath | time) or type(value).__module__ in _TEXT_MODULES:
+        return value.isoformat() if isinstance(value, time) else str(value)
+    if isinstance(value, timedelta):
+        return value.total_seconds()
+    if isinstance(value, Set):
+        if depth > DEPTH_MAX:
+            return list(value)
+        return [plain for _, plain in ordered_members(value, lambda member: nearest_value(member, depth + 1))]
+    if _is_array(value):
+        value = cast(Any, value).tolist()
+    elif dataclasses.is_dataclass(value) and not isinstance(value, type):
+        value = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
+    elif callable(dump := getattr(value, "model_dump", None)) and not isinstance(value, type):  # pydantic
+        value = dump()
+    if isinstance(value, Mapping) and len(renamed := {nearest_key(k): v for k, v in value.items()}) == len(value):
+        value = renamed
+    return _convert_with(value, nearest_value, depth)
+
+
+def _is_array(value: Any) -> bool:
+    """Return whether this is a numpy array of numbers or text."""
+    return type(value).__module__ == "numpy" and type(value).__name__ == "ndarray" and value.dtype.kind in "biufU"
+
+
+def nearest_key(name: object) -> object:
+    """Convert a dict key to text or an integer. Any other key is left for the encoder to reject."""
+    if type(name) is str:
+        return name
+    plain = nearest_value(name)
+    if isinstance(plain, UUID | Decimal | date):
+        return str(plain)
+    return plain if isinstance(plain, str | int) else name
+
+
+def _convert_key(name: object) -> object:
+    """Convert a dict key. Keys that do not become `str` or `int` are rejected later, during encoding."""
+    if isinstance(name, Enum) and not isinstance(name, _SCALAR_TYPES):
+        return name
+    if isinstance(name, tuple):  # it would become a list, which cannot be a key
+        return name
+    return _convert_with(name, equal_value, 0)
+
+
+def _convert_with(value: object, convert_item: Callable[[Any, int], object], depth: int) -> object:
+    """Convert a container's items with `convert_item`, and a subclass or numpy scalar to its built-in type."""
+    if depth > DEPTH_MAX:
+        return value
+    if isinstance(value, Mapping):
+        return {_convert_key(name): convert_item(one, depth + 1) for name, one in value.items()}
+    if isinstance(value, list | tuple):
+        return [convert_item(one, depth + 1) for one in value]
+    return _equal_scalar(value)
+
+
+def _equal_scalar(value: Any) -> object:
+    """Convert a subclass of a built-in scalar type, a numpy scalar or a lazy string to the built-in type."""
+    if value is None or type(value) in _COPIES:
+        return value
+    for base, copy in _COPIES.items():
+        if isinstance(value, base):
+            if isinstance(value, Enum) and isinstance(value.value, base):
+                value = value.value
+            # A proxy, such as Django's `SimpleLazyObject`, passes `isinstance` without being an instance.
+            return copy(value if issubclass(type(value), base) else base(value))
+    if type(value).__module__ == "numpy" and getattr(value, "shape", None) == ():
+        item = value.item()
+        return value if value.dtype.kind in "mM" and type(item) is int else item  # nanoseconds would lose their unit
+    if hasattr(type(value), "casefold") and (value == str(value)) is True:  # such as `gettext_lazy` or `UserString`
+        return str.__str__(str(value))
+    return value
