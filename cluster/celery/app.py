@@ -41,8 +41,8 @@ from quorate.cluster.celery.signaling.dispatch import ApplicationSignal
 from quorate.cluster.celery.task import Task as BaseTask
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.schedule import Schedule
-from quorate.executor.handlers.hooks import is_checking, on_modules_loaded, on_worker_start, on_worker_stop
-from quorate.executor.handlers.registry import qualified_name
+from quorate.executor import on_worker_start, on_worker_stop
+from quorate.executor.internal_api import is_checking, on_modules_loaded, qualified_name
 
 if TYPE_CHECKING:
     from quorate.cluster.client.client import Client

@@ -22,7 +22,7 @@ from quorate.cluster.celery.signaling import signals
 from quorate.cluster.values.errors import ResultGone, TaskDead
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.task_ids import uuid_of
-from quorate.executor.errors import ValueLost
+from quorate.executor.internal_api import ValueLost
 
 if TYPE_CHECKING:
     from quorate.cluster.client.client import Client

@@ -13,7 +13,7 @@ from quorate.cluster.celery.current import find_app, register_shared_task
 from quorate.cluster.celery.publishing.submits import new_salt
 from quorate.cluster.celery.publishing.task_ids import id_of
 from quorate.cluster.celery.running.request import running_task
-from quorate.executor.handlers.declared_functions import note_function
+from quorate.executor.internal_api import note_function
 
 
 def _app() -> Celery:

@@ -34,11 +34,7 @@ from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
 from quorate.executor import TimeLimitExceeded, decode_arguments
-from quorate.executor.handlers.context import NOTE_CHARS_MAX
-from quorate.executor.handlers.registry import registered
-from quorate.executor.running.worker_process.call_here import call_here
-from quorate.executor.running.worker_process.calls import HandlerCall
-from quorate.executor.values.annotations import signature_of
+from quorate.executor.internal_api import NOTE_CHARS_MAX, HandlerCall, call_here, registered, signature_of
 
 
 class Task:

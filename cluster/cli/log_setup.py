@@ -7,8 +7,7 @@ from typing import Annotated
 
 import typer
 
-from quorate.executor.values.task import LogForm
-from quorate.executor.values.text.log_lines import log_formatter
+from quorate.executor.internal_api import LogForm, log_formatter
 
 LogOption = Annotated[
     LogForm, typer.Option("--log", envvar="QUORATE_LOG", help="Log format: text, or json for one object per line.")

@@ -11,7 +11,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from quorate.executor.values.text.printable import printable, printable_json
+from quorate.executor.internal_api import printable, printable_json
 
 WIDTH = 140  # columns, when the output goes to a file or another program
 

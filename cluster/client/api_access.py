@@ -12,7 +12,7 @@ from quorate.cluster.values.configuration.local_node_access import LocalNodeAcce
 from quorate.cluster.values.errors import SettingsError
 
 if TYPE_CHECKING:
-    from quorate.executor.running.remote_workers.access import Access
+    from quorate.executor.internal_api import Access
 
 
 def api_access(
@@ -38,8 +38,8 @@ def _access(token: str, ca: str | Path, certificate: str | Path) -> Access | Non
     """Return the validated credentials, or None if there are none. Raises `SettingsError`."""
     if not (token or ca or certificate):
         return None
-    from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
-    from quorate.executor.running.remote_workers.access import Access
+    from quorate.executor import ExecutorError  # imported late: most clients have no credentials
+    from quorate.executor.internal_api import Access
 
     access = Access(
         ca=Path(ca) if ca else None,

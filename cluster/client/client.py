@@ -45,7 +45,7 @@ from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, Submitted, TaskStatus
 from quorate.executor import Context, decode_value
-from quorate.executor.running.waiting import waiting_for_tasks
+from quorate.executor.internal_api import waiting_for_tasks
 
 P = ParamSpec("P")  # a handler's parameters
 R = TypeVar("R")

@@ -38,8 +38,7 @@ from quorate.cluster.values.errors import (
 from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.similar_tasks import keys_of, select
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
-from quorate.executor.errors import ValueLost
-from quorate.executor.values.encoding.payload import lost_value
+from quorate.executor.internal_api import ValueLost, lost_value
 
 ATTEMPT_S = 5.0  # timeout per node; longer than an election, so that a healthy node is not skipped
 WAIT_SLICE_S = 5.0  # the longest that one Wait call blocks, as in the server

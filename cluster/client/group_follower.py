@@ -26,7 +26,7 @@ from quorate.cluster.rpc.mirror import read
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, TaskDead, WaitTimeout, WasCancelled
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
-from quorate.executor.values.encoding.payload import lost_value
+from quorate.executor.internal_api import lost_value
 
 POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval

@@ -19,8 +19,7 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.timing import wall_ms
 from quorate.cluster.values.views import ScheduleView
 from quorate.executor import PayloadError
-from quorate.executor.handlers.annotated_parameters import encode_for
-from quorate.executor.values.encoding.payload import model_refusal
+from quorate.executor.internal_api import encode_for, model_refusal
 
 Handle = TypeVar("Handle")
 FIRE_TIMES_SHOWN = 5  # per schedule

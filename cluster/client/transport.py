@@ -22,7 +22,7 @@ from quorate.cluster.rpc.channel import AsyncChannels, Channels
 from quorate.cluster.values.task import NewTask, Submitted
 
 if TYPE_CHECKING:
-    from quorate.executor.running.remote_workers.access import Access
+    from quorate.executor.internal_api import Access
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

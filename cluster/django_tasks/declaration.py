@@ -18,7 +18,7 @@ from quorate.cluster.celery.loading.django_site import set_up
 from quorate.cluster.django_tasks import api
 from quorate.cluster.django_tasks.task_run import TaskRun
 from quorate.executor import Context, HandlerError, Retry, TaskDied, handler
-from quorate.executor.retries import DEATHS
+from quorate.executor.internal_api import DEATHS
 
 F = TypeVar("F", bound=Callable[..., Any])
 

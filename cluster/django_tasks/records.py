@@ -11,7 +11,7 @@ from decimal import Decimal
 from typing import Any, TypeVar
 
 from quorate.executor import PayloadError, decode_value, encode_value
-from quorate.executor.values.encoding.plain_values import DEPTH_MAX
+from quorate.executor.internal_api import DEPTH_MAX
 
 TIME_MAX_MS = 253_402_128_000_000  # the end of the year 9999 in every time zone
 ARGUMENT_BYTES_MAX = 16_000  # larger arguments are not stored again with the result

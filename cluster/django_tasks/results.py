@@ -22,7 +22,7 @@ from quorate.cluster.values.errors import ResultGone
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.views import DeadFilter
 from quorate.executor import PayloadError, decode_arguments
-from quorate.executor.retries import ATTEMPTS_MAX
+from quorate.executor.internal_api import ATTEMPTS_MAX
 
 if TYPE_CHECKING:
     from quorate.cluster.client.client import Client

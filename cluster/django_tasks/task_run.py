@@ -25,7 +25,7 @@ from quorate.cluster.django_tasks.results import (
     signing_secrets,
 )
 from quorate.executor import Context, RetryLater, encode_arguments, encode_value
-from quorate.executor.running.worker_process.calls import TRACEBACK_CHARS_MAX, utf8_safe
+from quorate.executor.internal_api import TRACEBACK_CHARS_MAX, utf8_safe
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

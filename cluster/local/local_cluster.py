@@ -38,7 +38,7 @@ from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.errors import QuorateError, SettingsError, Unavailable
 from quorate.cluster.values.settings import RESULT_TTL_S
 from quorate.executor import Guarantee
-from quorate.executor.errors import needs_linux
+from quorate.executor.internal_api import needs_linux
 
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
 READY_S = 60.0

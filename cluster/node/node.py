@@ -34,8 +34,7 @@ from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_t
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee, Outcome
-from quorate.executor.errors import needs_linux
-from quorate.executor.values.task import LogForm
+from quorate.executor.internal_api import LogForm, needs_linux
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05

@@ -18,7 +18,7 @@ from quorate.cluster.node.node import HANDLERS_S
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import Executor, ExecutorError, Guarantee
-from quorate.executor.running.system.loopback import is_loopback
+from quorate.executor.internal_api import is_loopback
 
 START_ERRORS = (SettingsError, ExecutorError)
 

@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from quorate.cluster.outbox.postgres_url import libpq_url
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.executor.checks.sql_text import commits_itself, is_sqlite
+from quorate.executor.internal_api import commits_itself, is_sqlite
 
 Values = Mapping[str, Any]
 T = TypeVar("T")

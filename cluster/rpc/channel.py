@@ -23,10 +23,10 @@ from quorate.cluster.rpc import quorate_pb2_grpc, wire
 from quorate.cluster.rpc.caller_errors import error_of
 from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.values.errors import Unavailable
-from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE
+from quorate.executor.internal_api import CLIENT_KEEPALIVE
 
 if TYPE_CHECKING:
-    from quorate.executor.running.remote_workers.access import Access
+    from quorate.executor.internal_api import Access
 
 OPTIONS = [
     ("grpc.max_receive_message_length", wire.MESSAGE_BYTES_MAX),
@@ -53,7 +53,7 @@ class _Credentials:
         """Return the TLS credentials, if any. Raises `Unavailable` if the files have become unusable."""
         if self._access is None:
             return None
-        from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
+        from quorate.executor import ExecutorError  # imported late: most clients have no credentials
 
         try:
             return self._access.client()

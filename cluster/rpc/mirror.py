@@ -14,7 +14,7 @@ from functools import cache
 from types import NoneType, UnionType
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
-from quorate.executor.values.encoding.time_zones import join_zones, split_zones
+from quorate.executor.internal_api import join_zones, split_zones
 
 Value = TypeVar("Value")
 Message = TypeVar("Message")

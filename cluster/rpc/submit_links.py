@@ -31,7 +31,7 @@ from quorate.cluster.rpc.submit_frames import IDLE_S, OK, Frame, FrameReader
 from quorate.cluster.values.errors import Unavailable
 
 if TYPE_CHECKING:
-    from quorate.executor.running.remote_workers.access import Access
+    from quorate.executor.internal_api import Access
 
 CONNECT_S = 2.0  # timeout for connecting and for the handshake
 TASKS_MAX = 100  # per call; larger calls gain little, and gRPC does part of its work without the GIL
@@ -310,8 +310,8 @@ def _tls(access: Access | None) -> ssl.SSLContext | None:
     """Return the TLS context, or None without TLS. Raises `ValueError` if the files cannot be used."""
     if access is None or access.ca is None:
         return None
-    from quorate.executor.errors import ExecutorError  # imported late: most clients have no credentials
-    from quorate.executor.running.remote_workers.tls_diagnosis import load_ssl_context
+    from quorate.executor import ExecutorError  # imported late: most clients have no credentials
+    from quorate.executor.internal_api import load_ssl_context
 
     try:
         return load_ssl_context(access.ca, access.certificate, access.key)

@@ -22,7 +22,7 @@ from quorate.cluster.values.task import (
     TaskState,
     TaskStatus,
 )
-from quorate.executor.values.encoding.time_zones import MARKER, join_zones, split_zones
+from quorate.executor.internal_api import MARKER, join_zones, split_zones
 
 MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; a single payload is limited to 900 kB by the executor
 # The trailer that marks RESOURCE_EXHAUSTED as backpressure. Without it, the code means that a message was too large.

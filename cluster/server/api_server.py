@@ -15,7 +15,7 @@ from quorate.cluster.server.health import health_service
 from quorate.cluster.server.servicer import Servicer
 from quorate.cluster.server.submit_server import SubmitServer
 from quorate.cluster.values.errors import SettingsError
-from quorate.executor.running.remote_workers.keepalive import SERVER_KEEPALIVE
+from quorate.executor.internal_api import SERVER_KEEPALIVE
 
 THREADS = 32
 

@@ -15,10 +15,8 @@ from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
-from quorate.executor.errors import ExecutorError
-from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials
-from quorate.executor.running.system.loopback import is_loopback
-from quorate.executor.values.text.text_files import UnreadableFile, read_text_file
+from quorate.executor import ExecutorError
+from quorate.executor.internal_api import RenewedCredentials, UnreadableFile, is_loopback, read_text_file
 
 SCHEME = "Bearer "
 METHOD_PREFIX = "/quorate.v1.Quorate/"

@@ -24,7 +24,7 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import CommandRefused, SingleLedger
-from quorate.executor.values.encoding.payload import CallShape
+from quorate.executor.internal_api import CallShape
 
 BATCH_SIZE = 500  # schedules per iteration
 

@@ -62,10 +62,7 @@ from quorate.cluster.values.timing import times_of
 from quorate.consensus import Outcome, SessionView, SingleLedger, operations
 from quorate.executor import Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
 from quorate.executor import Outcome as RunOutcome
-from quorate.executor.engine.check_outcome import check_outcome
-from quorate.executor.handlers.batch import size_after
-from quorate.executor.handlers.guarantee import check_name
-from quorate.executor.values.encoding.payload import CallShape, call_shape, model_refusal
+from quorate.executor.internal_api import CallShape, call_shape, check_name, check_outcome, model_refusal, size_after
 
 NODE = "memory"
 ENCODED_NONE = encode_value(None)

@@ -34,10 +34,7 @@ from quorate.cluster.testing.task_runs import Steps, TaskRuns, drive, drive_awai
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Handler, PayloadError
-from quorate.executor.handlers.outer_decorators import RunnableHandlers
-from quorate.executor.handlers.parameter_types import ParameterTypes
-from quorate.executor.handlers.registry import registered
-from quorate.executor.values.encoding.payload import decode_call
+from quorate.executor.internal_api import ParameterTypes, RunnableHandlers, decode_call, registered
 
 ADDRESS = "memory:1"
 

@@ -29,7 +29,7 @@ from quorate.cluster.testing.memory_cluster import MemoryCluster
 from quorate.cluster.values.errors import WaitTimeout
 from quorate.cluster.values.task import TaskCounts, TaskState
 from quorate.executor import Outcome, Task
-from quorate.executor.running.worker_process.call_here import run_batch_here, run_batch_in_loop, run_here, run_in_loop
+from quorate.executor.internal_api import run_batch_here, run_batch_in_loop, run_here, run_in_loop
 
 POLL_S = 0.001  # polling interval for a task that another thread runs
 NOTHING_RUNS = (

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from quorate.errors import QuorateError as QuorateError
 from quorate.errors import Refused as Refused
-from quorate.executor.retries import stored_name
+from quorate.executor.internal_api import stored_name
 
 
 class Unavailable(QuorateError):

@@ -30,7 +30,7 @@ from quorate.cluster.values.log.delay_tiers import DUE_MAX_S
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.task import COST_MAX, UNIQUE_FOR_MIN_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
-from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
+from quorate.executor import PAYLOAD_BYTES_MAX
 
 UNIQUE_CHARACTERS_MAX = 1000  # the value is stored with a prefix, and the two together may have 1024 characters
 ORDER_KEY_CHARACTERS_MAX = 1000

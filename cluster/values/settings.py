@@ -19,8 +19,7 @@ from quorate.cluster.values.configuration.kafka_properties import kafka_access, 
 from quorate.cluster.values.definition import about
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor import Guarantee
-from quorate.executor.values.task import LogForm
-from quorate.executor.values.text.text_files import UnreadableFile, read_text_file
+from quorate.executor.internal_api import LogForm, UnreadableFile, read_text_file
 
 RESULT_TTL_S = 86_400.0  # a result that is not fetched within a day is rarely fetched at all
 YEAR_S = 366 * 86_400.0

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from typing import overload
 
 from quorate.cluster.values.task import NewTask
-from quorate.executor.values.encoding.time_zones import MARKER
+from quorate.executor.internal_api import MARKER
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,7 +40,7 @@ from quorate.cluster.web.metrics import NodeMetrics
 from quorate.cluster.web.node_calls import NodeCalls
 from quorate.cluster.web.page_access import COOKIE, PageAccess, Visitor, is_https
 from quorate.consensus import ConsensusError
-from quorate.executor.errors import ExecutorError
+from quorate.executor import ExecutorError
 
 FILES = Path(__file__).parent / "page"
 BODY_BYTES_MAX = 1_000_000  # per action; enough for the IDs of all tasks that can be selected on one page

@@ -20,7 +20,7 @@ from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.web.page_access import Visitor
 from quorate.cluster.web.snapshots import Json
 from quorate.consensus import ConsensusError
-from quorate.executor.errors import ExecutorError
+from quorate.executor import ExecutorError
 
 CPU_SHARE = 0.02  # the share of a core that one part may use
 KEEPALIVE_S = 15.0  # keepalive interval; without it, a disconnected reader would go unnoticed

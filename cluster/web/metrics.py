@@ -25,7 +25,7 @@ from prometheus_client.registry import Collector
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
-from quorate.executor.values.histogram import EDGES_S
+from quorate.executor.internal_api import EDGES_S
 
 STALE_S = 30.0  # an older backlog is omitted, because it would mislead an autoscaler
 QUEUES_MAX = 200  # queue metrics cover only this many handlers, those with the most tasks

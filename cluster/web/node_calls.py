@@ -22,7 +22,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView, NodeView, PeerView
 from quorate.cluster.web.page_access import Visitor
 from quorate.consensus import TlsFiles
-from quorate.executor.running.remote_workers.access import Access
+from quorate.executor.internal_api import Access
 
 NODE_TIMEOUT_S = 2.0  # for each node in `call_all`
 CACHE_S = 1.5

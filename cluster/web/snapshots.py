@@ -24,7 +24,7 @@ from quorate.cluster.values.views import (
     RunsView,
 )
 from quorate.cluster.web.node_calls import NodeResponse
-from quorate.executor.values.histogram import Histogram
+from quorate.executor.internal_api import Histogram
 
 Json = dict[str, Any]
 LONGEST_MAX = 20  # longest-running tasks that are shown

@@ -21,8 +21,7 @@ from quorate.cluster.celery.publishing.submits import Application
 from quorate.cluster.celery.running.worker_run import WorkerRun
 from quorate.cluster.celery.task import Task
 from quorate.executor import Context, handler
-from quorate.executor.handlers.declared_functions import note_function
-from quorate.executor.handlers.registry import set_time_limit
+from quorate.executor.internal_api import note_function, set_time_limit
 
 MAIN = "__main__"
 

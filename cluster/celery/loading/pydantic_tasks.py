@@ -9,7 +9,7 @@ from importlib import import_module
 from types import NoneType
 from typing import Any, Optional, get_args, get_type_hints
 
-from quorate.executor.values.annotations import signature_of
+from quorate.executor.internal_api import signature_of
 
 
 def with_pydantic_validation(function: Callable[..., Any], options: Mapping[str, Any]) -> Callable[..., Any]:

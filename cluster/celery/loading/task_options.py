@@ -20,8 +20,7 @@ from typing import Any, NamedTuple, Protocol
 
 from quorate.cluster.values.errors import Refused
 from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
-from quorate.executor.handlers.declaration import TimeLimit
-from quorate.executor.retries import ATTEMPTS_MAX
+from quorate.executor.internal_api import ATTEMPTS_MAX, TimeLimit
 
 CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
 RETRY_DELAY_MAX_S = 600.0  # the longest delay before a retry after a time limit

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.celery import states
 from quorate.cluster.values.errors import Refused
-from quorate.executor.values.encoding.plain_values import DEPTH_MAX, nearest_value
+from quorate.executor.internal_api import DEPTH_MAX, nearest_value
 
 # Reserved keyword arguments. A worker removes them before it calls the task.
 RETRIES = "celery:retries"  # an offset: Celery's `request.retries` is the number of earlier attempts plus this

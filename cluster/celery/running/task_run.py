@@ -25,7 +25,7 @@ from quorate.cluster.celery.running.request import Request, running
 from quorate.cluster.celery.running.retry_rules import Backoff, backoff_s
 from quorate.cluster.celery.signaling import signals
 from quorate.executor import RetryLater, TaskCancelled, TimeLimitExceeded
-from quorate.executor.running.worker_process.lazy_results import running_to_end
+from quorate.executor.internal_api import running_to_end
 
 _log = logging.getLogger("celery.app.trace")
 

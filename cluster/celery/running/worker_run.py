@@ -21,7 +21,7 @@ from quorate.cluster.celery.running.stored_errors import note_arguments
 from quorate.cluster.celery.signaling import signals
 from quorate.cluster.celery.task import Task
 from quorate.executor import Context, PayloadError, RetryLater, TimeLimitExceeded, decode_arguments, encode_arguments
-from quorate.executor.running.worker_process.lazy_results import unfinished_work
+from quorate.executor.internal_api import unfinished_work
 
 EXPIRED = "it expired before it was due"
 

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from quorate.cluster.celery.differences import warn_once
-from quorate.executor.values.annotations import signature_of
+from quorate.executor.internal_api import signature_of
 
 Receiver = Callable[..., Any]
 

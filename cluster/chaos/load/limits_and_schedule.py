@@ -15,7 +15,7 @@ from quorate.cluster.chaos.checking.quotas import SEATS, TOKENS
 from quorate.cluster.chaos.load.workload import BACKLOG_PER_MINUTE, LIMIT, read_effects
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError
-from quorate.executor.handlers.limit import SIZE_MAX
+from quorate.executor.internal_api import SIZE_MAX
 
 SCHEDULE = "chaos"
 BACKLOG_LIMIT = "rate:chaos_backlogged"

@@ -35,7 +35,7 @@ from quorate.cluster.values.configuration.local_node_access import LocalNodeAcce
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.cluster.watched_thread import report_thread_crashes
-from quorate.executor.values.task import LogForm
+from quorate.executor.internal_api import LogForm
 
 if TYPE_CHECKING:
     from quorate.cluster.node.node import Node
@@ -113,7 +113,7 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     from quorate.cluster.node.start_check import start_problems
     from quorate.cluster.server.guard import Guard
     from quorate.consensus import CertificateError, TlsFiles, certificate_end
-    from quorate.executor.handlers.hooks import CHECK_VARIABLE
+    from quorate.executor.internal_api import CHECK_VARIABLE
 
     certificate_expiry = None
     if settings.tls_dir is not None:
@@ -256,7 +256,7 @@ def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServe
     from quorate.cluster.web.page_access import PageAccess
     from quorate.cluster.web.web_server import WebServer
     from quorate.consensus import TlsFiles
-    from quorate.executor.running.system.loopback import is_loopback
+    from quorate.executor.internal_api import is_loopback
 
     is_local = is_loopback(settings.probes)
     if not guard.callers and (settings.web_proxy_host or not is_local):

@@ -17,7 +17,7 @@ from quorate.cluster.cli.terminal import echo
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
-from quorate.executor.values.task import LogForm
+from quorate.executor.internal_api import LogForm
 
 GRACE_S = 10.0  # how long running tasks may continue at shutdown
 POLL_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately

@@ -35,7 +35,7 @@ from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.log.topics import all_topics, owner_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
-from quorate.executor.values.text.printable import printable
+from quorate.executor.internal_api import printable
 
 PREFIX = "quorate"
 HANDLERS = ("quorate.cluster.local.demo_handlers",)

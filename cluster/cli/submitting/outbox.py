@@ -24,7 +24,7 @@ from quorate.cluster.outbox.database import connector, database_of, describe_err
 from quorate.cluster.outbox.outbox import Outbox
 from quorate.cluster.outbox.outbox_table import TABLE, OutboxTable
 from quorate.cluster.values.errors import Refused, Unavailable
-from quorate.executor.values.task import LogForm
+from quorate.executor.internal_api import LogForm
 
 DatabaseOption = Annotated[
     str,

@@ -39,7 +39,7 @@ from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import predecessor_refusal, refuse_names, refuse_options
 from quorate.cluster.values.task import NewTask, Submitted
-from quorate.executor.values.text.text_files import UnreadableFile, decode_text, read_file
+from quorate.executor.internal_api import UnreadableFile, decode_text, read_file
 
 BATCH_TASKS = 500  # about 0.1 s per batch: frequent progress updates, but few Raft round trips
 RETRYABLE_CODES = ("unavailable", "resource-exhausted")

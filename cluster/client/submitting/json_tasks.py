@@ -14,7 +14,7 @@ from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask
 from quorate.cluster.values.timing import read_moment
-from quorate.executor.values.encoding.plain_values import DEPTH_MAX
+from quorate.executor.internal_api import DEPTH_MAX
 
 # The names of the options that take text, and of those that take a duration
 TEXTS = (*(one.name for one in TASK_OPTIONS if isinstance(one.default, str)), "unique_scope")

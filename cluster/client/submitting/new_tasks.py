@@ -26,9 +26,7 @@ from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError
-from quorate.executor.handlers.annotated_parameters import encode_for
-from quorate.executor.handlers.declared_functions import DeclaredFunction, declared_function
-from quorate.executor.handlers.parameters import takes_by_name
+from quorate.executor.internal_api import DeclaredFunction, declared_function, encode_for, takes_by_name
 
 Arguments = Sequence[Any] | Mapping[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from quorate.cluster.values.task import NewTask, Submitted
-from quorate.executor.values import traces
+from quorate.executor.internal_api import traces
 
 
 class TracedSubmit(NamedTuple):

@@ -17,8 +17,7 @@ import msgpack
 
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, NewTask
-from quorate.executor.values.encoding.canonical import canonical_arguments, sort_key
-from quorate.executor.values.encoding.time_zones import split_zones
+from quorate.executor.internal_api import canonical_arguments, sort_key, split_zones
 
 DIGEST_BYTES = 16  # a collision would drop a task
 

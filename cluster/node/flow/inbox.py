@@ -19,7 +19,7 @@ from typing import NamedTuple
 from quorate.cluster.values.log.log_events import LogEvent, Scanned
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Outcome
-from quorate.executor.values.stats import RunningTask
+from quorate.executor.internal_api import RunningTask
 
 ITEMS_MAX = 1000  # per call of `take`
 SCANS_MAX = 24  # the log scanner pauses while this many of its batches are in the inbox

@@ -30,7 +30,7 @@ from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService
 from quorate.executor import Batch, Capacity, Executor, Guarantee, HandlerError, Limit
-from quorate.executor.handlers.parameters import misfit
+from quorate.executor.internal_api import misfit
 
 WAITING_STATES = {
     State.SETTLING: Reason(Cause.CHECK, "waiting for the check of whether an earlier attempt took effect"),

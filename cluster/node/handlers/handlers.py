@@ -27,8 +27,7 @@ from quorate.executor import (
     of_libraries,
     of_services,
 )
-from quorate.executor.handlers.entry_points import entry_points
-from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory
+from quorate.executor.internal_api import PluginDirectory, entry_points
 
 
 def sources_of(settings: NodeSettings) -> list[Source]:

@@ -12,7 +12,7 @@ from quorate.cluster.node.retries.retry_record import NO_SUSPICION, Suspicion
 from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Outcome
 from quorate.executor import Guarantee, Task
-from quorate.executor.retries import DEATHS
+from quorate.executor.internal_api import DEATHS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,9 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from quorate.cluster.node.lifecycle.live_task import Terms
-from quorate.executor import CheckWhen, Guarantee, Handler, HandlerError
-from quorate.executor.errors import TaskDied
-from quorate.executor.retries import DEATHS, class_names
+from quorate.executor import CheckWhen, Guarantee, Handler, HandlerError, TaskDied
+from quorate.executor.internal_api import DEATHS, class_names
 
 AT_LEAST_ONCE_TERMS = Terms(guarantee=Guarantee.AT_LEAST_ONCE)
 CACHED_MAX = 10_000  # cached pairs of handler and requested guarantee

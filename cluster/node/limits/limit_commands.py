@@ -18,7 +18,7 @@ from typing import Any
 
 from quorate.cluster.values.log.topics import LANES
 from quorate.consensus import CommandRefused
-from quorate.executor.handlers.limit import NAME_RULE, SIZE_MAX, is_limit_name
+from quorate.executor.internal_api import NAME_RULE, SIZE_MAX, is_limit_name
 
 OPCODE = 71
 OPCODE_0_4 = 80  # for the changes that version 0.4 added: see `is_added_in_0_4`

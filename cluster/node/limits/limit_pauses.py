@@ -19,7 +19,7 @@ from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_5
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.views import ChangeView
 from quorate.consensus import CommandRefused, Context
-from quorate.executor.handlers.limit import NAME_RULE, is_limit_name
+from quorate.executor.internal_api import NAME_RULE, is_limit_name
 
 OPCODE = 82
 PREFIX = f"{Kind.LIMIT}:"

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from quorate.executor import HandlerRuns
-from quorate.executor.values.histogram import Histogram
+from quorate.executor.internal_api import Histogram
 
 PERIOD_MS = 20_000
 PERIODS_KEPT = 180  # an hour

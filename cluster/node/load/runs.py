@@ -13,7 +13,7 @@ from typing import Any
 from quorate.cluster.node.load.run_history import RunHistory, RunTotals
 from quorate.cluster.values.views import HandlerRunsView, PeriodView, RunsView
 from quorate.executor import Executor, HandlerRuns
-from quorate.executor.values.histogram import Histogram
+from quorate.executor.internal_api import Histogram
 
 HANDLERS_MAX = 200  # reported by name; each costs a metrics system about forty series
 OTHERS = "(others)"

@@ -23,7 +23,7 @@ from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
 from quorate.consensus import ConsensusError, StoredLedger
-from quorate.executor.running.system.control_groups import ControlGroups
+from quorate.executor.internal_api import ControlGroups
 
 SHARED_SETTINGS = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # must be equal on all nodes
 KAFKA_TIMEOUT_S = 8.0

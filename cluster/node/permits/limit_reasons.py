@@ -12,7 +12,7 @@ from quorate.cluster.node.permits.needs import Need
 from quorate.cluster.node.permits.waiters import Waiter
 from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.executor import Limit
-from quorate.executor.handlers.limit import TENANT
+from quorate.executor.internal_api import TENANT
 
 UPGRADE = Reason(Cause.UPGRADE, "the handler has limits, which apply only once no node runs a version before 0.4")
 

@@ -10,7 +10,7 @@ from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.values.views import NamedLimitView
 from quorate.executor import Handler, Limit
-from quorate.executor.handlers.limit import CLUSTER
+from quorate.executor.internal_api import CLUSTER
 
 
 def named_limits(

@@ -10,7 +10,7 @@ from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Limit
-from quorate.executor.handlers.limit import CLUSTER, NODE, TENANT
+from quorate.executor.internal_api import CLUSTER, NODE, TENANT
 
 
 class Need(NamedTuple):

@@ -17,7 +17,7 @@ from quorate.cluster.node.permits.needs import Need
 from quorate.cluster.node.permits.usage import expiry_of
 from quorate.cluster.values.log.records import RecordOrigin
 from quorate.executor import Task
-from quorate.executor.values.stats import RunningTask
+from quorate.executor.internal_api import RunningTask
 
 MARGIN_SHARE, MARGIN_MS_MAX = 1 / 20, 3000  # of the period
 LOOK_S = 0.25  # the interval at which the running tasks are examined

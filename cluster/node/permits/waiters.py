@@ -29,7 +29,7 @@ from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Claim
-from quorate.executor.handlers.limit import TENANT
+from quorate.executor.internal_api import TENANT
 
 PATIENCE_S, PATIENCE_MAX_S = 0.25, 2 * 86_400.0
 SLOT_PATIENCE_MAX_S = 60.0  # another node may have a free slot, so one that has none must not hold up the line for long

@@ -18,7 +18,7 @@ from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, Why, decode
 from quorate.cluster.node.queues.unfinished_pages import Query
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError, KeyService
-from quorate.executor.errors import ExecutorError
+from quorate.executor import ExecutorError
 
 QUERIES_MAX = 100  # further ones are dropped, and their senders report an incomplete list
 REPLY_WAIT_S_MAX = 2.0

@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 
-from quorate.executor.values.text.log_lines import LoggedTask
+from quorate.executor.internal_api import LoggedTask
 
 LINES_PER_SECOND_MAX = 50
 

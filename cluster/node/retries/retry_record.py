@@ -32,7 +32,7 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
-from quorate.executor.retries import FREE_RULES, SETBACK_RULES
+from quorate.executor.internal_api import FREE_RULES, SETBACK_RULES
 
 # The names of envelope options. `FAILURES`, imported above, is another: the number of failures by rule.
 HISTORY = "history"  # a list of [attempt, at_ms, node, error]

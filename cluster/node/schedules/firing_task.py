@@ -6,7 +6,7 @@ from quorate.cluster.node.schedules.firing_decision import fire_times_of, jitter
 from quorate.cluster.node.schedules.schedule_state import Firing, ScheduleState
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import NewTask
-from quorate.executor.values.encoding.payload import CallShape, call_shape, with_keyword
+from quorate.executor.internal_api import CallShape, call_shape, with_keyword
 
 
 def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:

@@ -39,7 +39,7 @@ from quorate.cluster.node.schedules.schedule_state import (
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Overlap, Schedule
 from quorate.consensus import CommandRefused, Context
-from quorate.executor.values.encoding.time_zones import without_repairs
+from quorate.executor.internal_api import without_repairs
 
 OPCODE = 67  # the first item of every command for this table
 SCHEDULES_MAX = 10_000  # 40 MB with the longest arguments, 5 MB with usual ones

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from quorate.cluster.values.option_names import option_hint
-from quorate.executor.handlers.batch import ANY_PARAMETERS
-from quorate.executor.handlers.parameters import misfit, takes_by_name
-from quorate.executor.values.encoding.payload import CallShape
+from quorate.executor.internal_api import ANY_PARAMETERS, CallShape, misfit, takes_by_name
 
 
 def call_refusal(

@@ -14,7 +14,7 @@ from quorate.cluster.values.refusals import refuse_names
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Handler, Limit
-from quorate.executor.values.encoding.payload import CallShape
+from quorate.executor.internal_api import CallShape
 
 _handler_and_module = attrgetter("handler", "module")
 

@@ -36,7 +36,7 @@ from quorate.cluster.values.refusals import encode_new_task, tenant_digest
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue, times_of
 from quorate.executor import Guarantee, Handler
-from quorate.executor.values.encoding.payload import CallShape, call_shape
+from quorate.executor.internal_api import CallShape, call_shape
 
 
 class Route(NamedTuple):

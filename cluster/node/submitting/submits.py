@@ -45,8 +45,8 @@ from quorate.cluster.values.refusals import (
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of, must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.consensus import ConsensusError, KeyService
-from quorate.executor import Guarantee, Handler
-from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX, call_shape, model_refusal
+from quorate.executor import PAYLOAD_BYTES_MAX, Guarantee, Handler
+from quorate.executor.internal_api import call_shape, model_refusal
 
 BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks

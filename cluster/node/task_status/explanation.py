@@ -22,7 +22,7 @@ from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
 from quorate.cluster.values.views import RunView, WhyView
 from quorate.executor import TaskPlace
-from quorate.executor.values.stats import RunningTask
+from quorate.executor.internal_api import RunningTask
 
 GUARANTEES = "docs/use/guarantees.md"
 ADVICE = {

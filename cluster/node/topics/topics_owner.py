@@ -36,7 +36,7 @@ from quorate.cluster.values.log.topics import PARTITIONS, owner_topic, partition
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError, KeyService
-from quorate.executor.running.system.loopback import is_loopback
+from quorate.executor.internal_api import is_loopback
 
 # This module stores two numbers in the ledger, which has no fields for them. It therefore uses two entries in the
 # ledger's table of idempotency keys. Such an entry, a *binding*, has a name, a task ID (`key`) and an expiry time

@@ -14,7 +14,7 @@ from typing import Any
 
 from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, KafkaAccess, is_quoted
 from quorate.cluster.values.errors import SettingsError
-from quorate.executor.values.text.text_files import UnreadableFile, read_text_file
+from quorate.executor.internal_api import UnreadableFile, read_text_file
 
 ENVIRONMENT = "QUORATE_KAFKA_"  # the prefix of environment variables that set properties
 SEE_DOCS = "see docs/operate/kafka.md"

@@ -27,7 +27,7 @@ import msgpack
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.separator import SEPARATOR
-from quorate.executor.values.encoding.time_zones import MARKER, join_zones, split_zones
+from quorate.executor.internal_api import MARKER, join_zones, split_zones
 
 MAGIC = b"QT"
 VERSION = 4  # the newest

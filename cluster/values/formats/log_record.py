@@ -21,8 +21,7 @@ from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope,
 from quorate.cluster.values.log.legacy_topics import read_legacy
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
-from quorate.executor.retries import MISFIT
-from quorate.executor.values.encoding.payload import CallShape, call_shape
+from quorate.executor.internal_api import MISFIT, CallShape, call_shape
 
 MAGIC = b"QL\x01"
 CHECKPOINT_MAGIC = b"QC"

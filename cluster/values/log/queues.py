@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from quorate.cluster.values.log.reasons import Waiting
 from quorate.cluster.values.log.topics import DEFAULT_LANE
-from quorate.executor.values.encoding.payload import CallShape
+from quorate.executor.internal_api import CallShape
 
 
 class QueueId(NamedTuple):

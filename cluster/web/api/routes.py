@@ -29,7 +29,7 @@ from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_kill, parse_w
 from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
 from quorate.cluster.web.lists import key_of
 from quorate.cluster.web.node_calls import TIMEOUT_S, NodeCalls
-from quorate.executor.errors import PayloadError
+from quorate.executor import PayloadError
 
 REQUESTS_MAX = 100  # concurrent requests per operation, so that waiting for results cannot block submits
 BUSY_RETRY_S = 1.0

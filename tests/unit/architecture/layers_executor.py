@@ -57,7 +57,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("executor/engine/owner_thread.py",),
     ("executor/engine/executor.py",),
     ("executor/rpc/", "executor/languages.py", "executor/worker_process.py"),
-    ("executor/__init__.py",),
+    ("executor/__init__.py", "executor/internal_api.py"),
 )
 
 # Files that use no clock, randomness, thread, socket, process or environment, directly or through their imports.

@@ -16,6 +16,7 @@ FILES = sorted(
     if "_pb2" not in path.name
 )
 PACKAGE_INIT = "__init__.py"
+INTERNAL_API = "executor/internal_api.py"  # only re-exports names, like a package
 
 
 @cache
@@ -46,7 +47,7 @@ def own_imports(file: str) -> frozenset[str]:
 
 def _home(module: str, name: str) -> str | None:
     file = _file(f"{module}.{name}") or _file(module)
-    if file is None or not file.endswith(PACKAGE_INIT):
+    if file is None or not file.endswith((PACKAGE_INIT, INTERNAL_API)):
         return file
     reexported = [_home(*one) for one in imported(file) if one[1] == name and one[0] != module]
     return reexported[0] if reexported else file

@@ -25,7 +25,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason
-from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX
+from quorate.executor.internal_api import CALL_BYTES_MAX
 
 GATHER_GAP_S = 0.1
 

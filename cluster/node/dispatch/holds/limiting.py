@@ -38,7 +38,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Reason
 from quorate.cluster.values.log.records import RawRecords, Source
 from quorate.cluster.values.task import COST_MAX
-from quorate.executor.handlers.limit import TENANT
+from quorate.executor.internal_api import TENANT
 
 TAKE_TASKS_MAX = 1000
 SERVED_MAX = 256  # waiters of one handler, per round

@@ -1,0 +1,156 @@
+"""The names that `cluster` needs in addition to the public API. Applications must not use them.
+
+`cluster` imports only from this module, `quorate.executor` and `quorate.executor.rpc`. Each name is imported on first
+use, so that a client loads neither the scheduler nor the worker's code. To add a name, list it twice: in the imports,
+which type checkers read, and in `_NAMES`.
+"""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from quorate.executor.checks.sql_text import commits_itself as commits_itself
+    from quorate.executor.checks.sql_text import is_sqlite as is_sqlite
+    from quorate.executor.engine.check_outcome import check_outcome as check_outcome
+    from quorate.executor.errors import ValueLost as ValueLost
+    from quorate.executor.errors import needs_linux as needs_linux
+    from quorate.executor.handlers.annotated_parameters import encode_for as encode_for
+    from quorate.executor.handlers.batch import ANY_PARAMETERS as ANY_PARAMETERS
+    from quorate.executor.handlers.batch import size_after as size_after
+    from quorate.executor.handlers.context import NOTE_CHARS_MAX as NOTE_CHARS_MAX
+    from quorate.executor.handlers.declaration import TimeLimit as TimeLimit
+    from quorate.executor.handlers.declared_functions import DeclaredFunction as DeclaredFunction
+    from quorate.executor.handlers.declared_functions import declared_function as declared_function
+    from quorate.executor.handlers.declared_functions import note_function as note_function
+    from quorate.executor.handlers.entry_points import entry_points as entry_points
+    from quorate.executor.handlers.guarantee import check_name as check_name
+    from quorate.executor.handlers.hooks import CHECK_VARIABLE as CHECK_VARIABLE
+    from quorate.executor.handlers.hooks import is_checking as is_checking
+    from quorate.executor.handlers.hooks import on_modules_loaded as on_modules_loaded
+    from quorate.executor.handlers.limit import CLUSTER as CLUSTER
+    from quorate.executor.handlers.limit import NAME_RULE as NAME_RULE
+    from quorate.executor.handlers.limit import NODE as NODE
+    from quorate.executor.handlers.limit import SIZE_MAX as SIZE_MAX
+    from quorate.executor.handlers.limit import TENANT as TENANT
+    from quorate.executor.handlers.limit import is_limit_name as is_limit_name
+    from quorate.executor.handlers.outer_decorators import RunnableHandlers as RunnableHandlers
+    from quorate.executor.handlers.parameter_types import ParameterTypes as ParameterTypes
+    from quorate.executor.handlers.parameters import misfit as misfit
+    from quorate.executor.handlers.parameters import takes_by_name as takes_by_name
+    from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory as PluginDirectory
+    from quorate.executor.handlers.registry import qualified_name as qualified_name
+    from quorate.executor.handlers.registry import registered as registered
+    from quorate.executor.handlers.registry import set_time_limit as set_time_limit
+    from quorate.executor.retries import ATTEMPTS_MAX as ATTEMPTS_MAX
+    from quorate.executor.retries import DEATHS as DEATHS
+    from quorate.executor.retries import FREE_RULES as FREE_RULES
+    from quorate.executor.retries import MISFIT as MISFIT
+    from quorate.executor.retries import SETBACK_RULES as SETBACK_RULES
+    from quorate.executor.retries import class_names as class_names
+    from quorate.executor.retries import stored_name as stored_name
+    from quorate.executor.running.remote_workers.access import Access as Access
+    from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE as CLIENT_KEEPALIVE
+    from quorate.executor.running.remote_workers.keepalive import SERVER_KEEPALIVE as SERVER_KEEPALIVE
+    from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials as RenewedCredentials
+    from quorate.executor.running.remote_workers.tls_diagnosis import load_ssl_context as load_ssl_context
+    from quorate.executor.running.system.control_groups import ControlGroups as ControlGroups
+    from quorate.executor.running.system.loopback import is_loopback as is_loopback
+    from quorate.executor.running.waiting import waiting_for_tasks as waiting_for_tasks
+    from quorate.executor.running.worker_process.call_here import call_here as call_here
+    from quorate.executor.running.worker_process.call_here import run_batch_here as run_batch_here
+    from quorate.executor.running.worker_process.call_here import run_batch_in_loop as run_batch_in_loop
+    from quorate.executor.running.worker_process.call_here import run_here as run_here
+    from quorate.executor.running.worker_process.call_here import run_in_loop as run_in_loop
+    from quorate.executor.running.worker_process.calls import TRACEBACK_CHARS_MAX as TRACEBACK_CHARS_MAX
+    from quorate.executor.running.worker_process.calls import HandlerCall as HandlerCall
+    from quorate.executor.running.worker_process.calls import utf8_safe as utf8_safe
+    from quorate.executor.running.worker_process.lazy_results import running_to_end as running_to_end
+    from quorate.executor.running.worker_process.lazy_results import unfinished_work as unfinished_work
+    from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX as CALL_BYTES_MAX
+    from quorate.executor.values import traces as traces
+    from quorate.executor.values.annotations import signature_of as signature_of
+    from quorate.executor.values.encoding.canonical import canonical_arguments as canonical_arguments
+    from quorate.executor.values.encoding.canonical import sort_key as sort_key
+    from quorate.executor.values.encoding.payload import CallShape as CallShape
+    from quorate.executor.values.encoding.payload import call_shape as call_shape
+    from quorate.executor.values.encoding.payload import decode_call as decode_call
+    from quorate.executor.values.encoding.payload import lost_value as lost_value
+    from quorate.executor.values.encoding.payload import model_refusal as model_refusal
+    from quorate.executor.values.encoding.payload import with_keyword as with_keyword
+    from quorate.executor.values.encoding.plain_values import DEPTH_MAX as DEPTH_MAX
+    from quorate.executor.values.encoding.plain_values import nearest_value as nearest_value
+    from quorate.executor.values.encoding.time_zones import MARKER as MARKER
+    from quorate.executor.values.encoding.time_zones import join_zones as join_zones
+    from quorate.executor.values.encoding.time_zones import split_zones as split_zones
+    from quorate.executor.values.encoding.time_zones import without_repairs as without_repairs
+    from quorate.executor.values.histogram import EDGES_S as EDGES_S
+    from quorate.executor.values.histogram import Histogram as Histogram
+    from quorate.executor.values.stats import RunningTask as RunningTask
+    from quorate.executor.values.task import LogForm as LogForm
+    from quorate.executor.values.text.log_lines import LoggedTask as LoggedTask
+    from quorate.executor.values.text.log_lines import log_formatter as log_formatter
+    from quorate.executor.values.text.printable import printable as printable
+    from quorate.executor.values.text.printable import printable_json as printable_json
+    from quorate.executor.values.text.text_files import UnreadableFile as UnreadableFile
+    from quorate.executor.values.text.text_files import decode_text as decode_text
+    from quorate.executor.values.text.text_files import read_file as read_file
+    from quorate.executor.values.text.text_files import read_text_file as read_text_file
+
+_NAMES = {  # module -> the names that it provides
+    "checks.sql_text": ("commits_itself", "is_sqlite"),
+    "engine.check_outcome": ("check_outcome",),
+    "errors": ("ValueLost", "needs_linux"),
+    "handlers.annotated_parameters": ("encode_for",),
+    "handlers.batch": ("ANY_PARAMETERS", "size_after"),
+    "handlers.context": ("NOTE_CHARS_MAX",),
+    "handlers.declaration": ("TimeLimit",),
+    "handlers.declared_functions": ("DeclaredFunction", "declared_function", "note_function"),
+    "handlers.entry_points": ("entry_points",),
+    "handlers.guarantee": ("check_name",),
+    "handlers.hooks": ("CHECK_VARIABLE", "is_checking", "on_modules_loaded"),
+    "handlers.limit": ("CLUSTER", "NAME_RULE", "NODE", "SIZE_MAX", "TENANT", "is_limit_name"),
+    "handlers.outer_decorators": ("RunnableHandlers",),
+    "handlers.parameter_types": ("ParameterTypes",),
+    "handlers.parameters": ("misfit", "takes_by_name"),
+    "handlers.plugins.plugin_directory": ("PluginDirectory",),
+    "handlers.registry": ("qualified_name", "registered", "set_time_limit"),
+    "retries": ("ATTEMPTS_MAX", "DEATHS", "FREE_RULES", "MISFIT", "SETBACK_RULES", "class_names", "stored_name"),
+    "running.remote_workers.access": ("Access",),
+    "running.remote_workers.keepalive": ("CLIENT_KEEPALIVE", "SERVER_KEEPALIVE"),
+    "running.remote_workers.renewed_credentials": ("RenewedCredentials",),
+    "running.remote_workers.tls_diagnosis": ("load_ssl_context",),
+    "running.system.control_groups": ("ControlGroups",),
+    "running.system.loopback": ("is_loopback",),
+    "running.waiting": ("waiting_for_tasks",),
+    "running.worker_process.call_here": ("call_here", "run_batch_here", "run_batch_in_loop", "run_here", "run_in_loop"),
+    "running.worker_process.calls": ("HandlerCall", "TRACEBACK_CHARS_MAX", "utf8_safe"),
+    "running.worker_process.lazy_results": ("running_to_end", "unfinished_work"),
+    "scheduling.lanes.handler_queue": ("CALL_BYTES_MAX",),
+    "values": ("traces",),
+    "values.annotations": ("signature_of",),
+    "values.encoding.canonical": ("canonical_arguments", "sort_key"),
+    "values.encoding.payload": (
+        "CallShape",
+        "call_shape",
+        "decode_call",
+        "lost_value",
+        "model_refusal",
+        "with_keyword",
+    ),
+    "values.encoding.plain_values": ("DEPTH_MAX", "nearest_value"),
+    "values.encoding.time_zones": ("MARKER", "join_zones", "split_zones", "without_repairs"),
+    "values.histogram": ("EDGES_S", "Histogram"),
+    "values.stats": ("RunningTask",),
+    "values.task": ("LogForm",),
+    "values.text.log_lines": ("LoggedTask", "log_formatter"),
+    "values.text.printable": ("printable", "printable_json"),
+    "values.text.text_files": ("UnreadableFile", "decode_text", "read_file", "read_text_file"),
+}
+_MODULES = {name: f"quorate.executor.{module}" for module, names in _NAMES.items() for name in names}
+
+if not TYPE_CHECKING:  # a type checker that saw this function would accept any name
+
+    def __getattr__(name: str) -> object:
+        """Import a name on first use (PEP 562)."""
+        if name not in _MODULES:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return getattr(__import__(_MODULES[name], fromlist=[name]), name)  # `fromlist` also finds a submodule
