@@ -16,6 +16,7 @@ FILES = sorted(
     if "_pb2" not in path.name
 )
 PACKAGE_INIT = "__init__.py"
+INTERNAL_API = "executor/internal_api.py"  # only re-exports names, like a package
 
 
 @cache
@@ -39,13 +40,14 @@ def libraries(file: str) -> set[str]:
 @cache
 def own_imports(file: str) -> frozenset[str]:
     """Return the project files that define the names this file imports."""
-    homes = {_home(module, name) for module, name in imported(file) if module.startswith("quorate")}
+    names = [(module, name) for module, name in imported(file) if module.startswith("quorate")]
+    homes = {_home(module, name) for module, name in names if "_pb2" not in name}  # generated code is in no layer
     return frozenset(home for home in homes if home is not None and home != file)
 
 
 def _home(module: str, name: str) -> str | None:
     file = _file(f"{module}.{name}") or _file(module)
-    if file is None or not file.endswith(PACKAGE_INIT):
+    if file is None or not file.endswith((PACKAGE_INIT, INTERNAL_API)):
         return file
     reexported = [_home(*one) for one in imported(file) if one[1] == name and one[0] != module]
     return reexported[0] if reexported else file
