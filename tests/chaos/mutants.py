@@ -127,7 +127,7 @@ MUTANTS: dict[str, Mutant] = {
         )
     ),
     "Ordered tasks do not wait for their turn": Mutant(
-        (Edit("cluster/node/dispatch/ordering.py", "if records is None or not queue.ordered:", "if True:"),)
+        (Edit("cluster/node/dispatch/ordering.py", "if not queue.ordered:", "if True:"),)
     ),
     "A debounced submit joins a task that has started": Mutant(
         (

@@ -113,6 +113,9 @@ class State:
     def waiting_in_flight(self) -> list[Any]:
         return []
 
+    def checked_queues(self) -> list[QueueId]:
+        return []
+
     def lane(self, queue: QueueId) -> str:
         return "io-short"
 

@@ -240,7 +240,10 @@ class NodeState(Protocol):
         """Return how long the task would wait for its check, if an earlier attempt may have taken effect."""
 
     def waiting_in_flight(self) -> Iterable[Waiting]:
-        """Return the tasks in flight that wait for their check, for a slot after it, or for their turn as suspects."""
+        """Return the tasks in flight that wait for their check or for their turn as suspects."""
+
+    def checked_queues(self) -> Iterable[QueueId]:
+        """Return the queue of each task that has passed its check, and waits until the executor has room for it."""
 
     def may_use_permits(self) -> bool:
         """Return False while the cluster has nodes that are too old for the permits table."""

@@ -118,14 +118,14 @@ class LiveNodeState:
         return 0.0
 
     def waiting_in_flight(self) -> list[Waiting]:
-        """Return the tasks in flight that wait for their check, for a slot after it, or for their turn as suspects."""
+        """Return the tasks in flight that wait for their check or for their turn as suspects."""
         tasks = self.in_flight.in_states(*WAITING_STATES)
         counts = Counter((task.record.task.handler, WAITING_STATES[task.state]) for task in tasks)
-        reason = Reason(Cause.BUSY, f"waiting for a free worker on node {self.name}, which has run their check")
-        counts.update(
-            (record.task.handler, reason) for record in filter(None, map(self.in_flight.record, self.checked_at))
-        )
         return [Waiting(handler, reason, count) for (handler, reason), count in counts.items()]
+
+    def checked_queues(self) -> list[QueueId]:
+        """Return the queue of each task that has passed its check, and waits until the executor has room for it."""
+        return [record.origin.queue for record in filter(None, map(self.in_flight.record, self.checked_at))]
 
     def may_use_permits(self) -> bool:
         """Return False while the first command for the permits table would shut out an older node."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
 
 from quorate.cluster.node.dispatch.borrower import Borrower
@@ -84,7 +85,9 @@ class Holds:
                 reason = self.pauses.reason(QueueId(each.handler, each.kind)) or EARLIER_TASKS
                 yield Waiting(each.handler, reason, each.ordered)
         yield from self._node.waiting_in_flight()
-        for record in self.limiting.claimed:
-            queue = record.origin.queue
+        for queue, tasks in Counter(self._node.checked_queues()).items():
+            if (awaited := self.workers.reason(queue)) is not None:
+                yield Waiting(queue.handler, awaited, tasks)
+        for queue, tasks in Counter(record.origin.queue for record in self.limiting.claimed).items():
             if (awaited := self.limiting.reason(queue) or self.workers.reason(queue)) is not None:
-                yield Waiting(queue.handler, awaited, 1)
+                yield Waiting(queue.handler, awaited, tasks)

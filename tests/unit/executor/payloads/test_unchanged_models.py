@@ -410,7 +410,7 @@ RELEASED = """
 import sys, pydantic
 from quorate import convert
 from quorate.executor import decode_value, encode_arguments, encode_value
-from quorate.executor.values.encoding import payload
+from quorate.executor.encoding import payload
 assert payload.__file__.startswith(sys.argv[1]), payload.__file__
 class Patch(pydantic.BaseModel):
     name: str | None = None
