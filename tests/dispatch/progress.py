@@ -215,7 +215,11 @@ class Progress:
             case Cause.ORDER:
                 return any(task.order for task in queued.values() if task.handler == handler)
             case Cause.CHECK:
-                return any(self._is_settling(key, task) for key, task in queued.items() if task.handler == handler)
+                claims = (
+                    world.ledger.machine.claims.get(key) for key, task in queued.items() if task.handler == handler
+                )
+                is_claimed = any(claim is not None and claim.session == node.keys.session for claim in claims)
+                return declared.check is not None and (is_claimed or self._is_working(node))
             case Cause.PROBATION:
                 deaths = world.invariants.interruptions
                 return any(count >= 2 and not world.invariants.is_finished(key) for key, count in deaths.items())

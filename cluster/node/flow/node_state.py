@@ -32,8 +32,10 @@ from quorate.consensus import KeyService
 from quorate.executor import Batch, Capacity, Executor, Guarantee, HandlerError, Limit
 from quorate.executor.internal_api import misfit
 
+CHECK = Reason(Cause.CHECK, "waiting for the check of whether the task has already taken effect")
 WAITING_STATES = {
-    State.SETTLING: Reason(Cause.CHECK, "waiting for the check of whether an earlier attempt took effect"),
+    State.SETTLING: CHECK,
+    State.CHECKING: CHECK,
     State.SUSPECTED: Reason(Cause.PROBATION, "waiting to run in isolation, after nodes died with such tasks in flight"),
 }
 
