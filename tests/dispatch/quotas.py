@@ -154,10 +154,9 @@ def resumed(seed: int) -> Scenario:
 
 
 def troubled(action: str) -> Scenario:
-    """Return tasks that arrive while the only node is in trouble."""
-    return Scenario(
-        seed=1, submits=[Submit(PLAIN, 0.3), *[Submit(PLAIN, 1.2)] * 9], changes=[Change(0.6, action)], nodes=1
-    )
+    """Return tasks that arrive while the only node is in trouble. The last come after its next reading of memory use."""
+    submits = [Submit(PLAIN, 0.3), *[Submit(PLAIN, 1.2)] * 9, *[Submit(PLAIN, 5.7)] * 3]
+    return Scenario(seed=1, submits=submits, changes=[Change(0.6, action)], nodes=1)
 
 
 def paced(seed: int) -> Scenario:

@@ -348,7 +348,7 @@ def released_batches(seed: int) -> Scenario:
 
 def large_batch(seed: int) -> Scenario:
     """Return a batch of large at-most-once tasks that fills slowly, an unrelated task, and a crash meanwhile."""
-    handlers = {PLAIN: {"batch": Batch(size=500, wait_s=6.0), "guarantee": Guarantee.AT_MOST_ONCE}}
+    handlers = {PLAIN: {"batch": Batch(size=500, wait_s=4.0), "guarantee": Guarantee.AT_MOST_ONCE}}
     submits = [*(Submit(PLAIN, size=100_000) for _ in range(20)), Submit(ONCE, 1.0, prompt_s=0.2)]
     changes = [Change(2.0, "crash")]
     return Scenario(
