@@ -109,6 +109,6 @@ def _ignore_the_end(self: Account, need: object, missing: int, wall_ms: int) -> 
 
 PAUSING_MUTANTS = {
     "a-limit-is-never-paused": Mutant((Account, "closed_until_ms", lambda *_: 0), "paused limit used", throttled),
-    "a-waiter-misses-the-end-of-a-pause": Mutant((Account, "free_at_ms", _ignore_the_end), "never drained", throttled),
-    "a-waiter-misses-a-resume": Mutant((PermitsTable, "_wake_all", lambda _: None), "never drained", throttled),
+    "a-waiter-misses-the-end-of-a-pause": Mutant((Account, "free_at_ms", _ignore_the_end), "idle wait", throttled),
+    "a-waiter-misses-a-resume": Mutant((PermitsTable, "_wake_all", lambda _: None), "idle wait", throttled),
 }
