@@ -24,6 +24,7 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from operator import attrgetter
 
+from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.scheduling.capacity.snapshot import SLOT, HandlerKind, PoolState, Profile, Snapshot, short_load
 from quorate.executor.values.stats import Obstacle, ObstacleKind
@@ -125,6 +126,10 @@ class Capacity:
             return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
         if self.room(handler, kind) > 0:
             return None
+        # A caller reserves room for the tasks whose checks are queued. It stays taken while the checks cannot run.
+        checks = (self._profile(*queued) for queued, _ in snapshot.queued if checked_handler(queued[0]) == handler)
+        if failure := next(filter(None, (self._pool(check).state.failure for check in checks)), ""):
+            return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
         reached = [limit for key, limit in profile.limits if self._free_load(key, limit) <= 0]
         if reached:
             return min(reached, key=attrgetter("limit"))
