@@ -20,6 +20,7 @@ import pytest
 from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
+from tests.waiting import until_finished
 
 pytestmark = [pytest.mark.chaos, pytest.mark.slow, pytest.mark.timeout(1200)]
 
@@ -77,9 +78,12 @@ class Year:
         self.until(lambda view: view.ready, running)
 
     def until(self, condition: Callable[[Any], bool], listens: set[str]) -> None:
-        deadline = time.monotonic() + WITHIN_S
+        """Wait until these nodes meet the condition. Each node that starts to serve counts as progress."""
+        most_starts, deadline = -1, 0.0
         with Client(self.api, timeout_s=WITHIN_S) as client:
             while not listens <= {view.peer for view in client.nodes() if condition(view)}:
+                if (starts := sum(node.log().count(" serves ") for node in self.nodes)) > most_starts:
+                    most_starts, deadline = starts, time.monotonic() + WITHIN_S
                 assert time.monotonic() < deadline, "\n".join(node.last_words() for node in self.nodes)
                 time.sleep(0.2)
 
@@ -94,7 +98,7 @@ class Year:
     def check_effects(self) -> None:
         self.await_ready()
         with Client(self.api, timeout_s=WITHIN_S) as client:
-            client.wait([key for keys in self._keys.values() for key in keys], WITHIN_S)
+            until_finished(client, [key for keys in self._keys.values() for key in keys], WITHIN_S)
         runs = {name: [self._runs(key) for key in keys] for name, keys in self._keys.items()}
         assert min(runs["at_least_once"]) >= 1, "lost"
         assert set(runs["exactly_once"]) == {1}
