@@ -17,7 +17,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
-from tests.waiting import leader_of, until
+from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -88,7 +88,7 @@ def test_all_submits_of_a_value_get_one_key_while_the_leader_is_killed(group: Gr
     assert [keys == first for keys in others] == [True] * 3
     assert len(set(first)) == VALUES
     with group.client() as client:
-        client.wait(first, WITHIN_S)
+        until_finished(client, first, WITHIN_S)
     assert group.ran() == set(first)
 
 
@@ -97,7 +97,7 @@ def test_repeating_an_interrupted_bulk_retry_retries_each_task_once(group: Group
     repaired = tmp_path / "pump"
     with group.client() as client:
         keys = [one.key for one in client.submit_many("fails", [(str(group.effects), str(repaired))] * DEAD)]
-        client.wait(keys, WITHIN_S)
+        until_finished(client, keys, WITHIN_S)
         repaired.touch()
         # When the node dies around the second page, and the third is never requested
         with ThreadPoolExecutor(1) as pool, Client(group.apis[0], timeout_s=15.0) as doomed:
