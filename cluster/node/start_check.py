@@ -1,12 +1,13 @@
 """Finds what would keep a node from starting, without joining the cluster or touching its data.
 
 It runs the steps of `Node.start` that depend on the operator's files. Handler modules are therefore imported in worker
-processes and their start hooks run, but no task does.
+processes, and their start hooks and `setup` functions run, but no task does.
 """
 
 from __future__ import annotations
 
 import tempfile
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
@@ -21,6 +22,7 @@ from quorate.executor import Executor, ExecutorError, Guarantee
 from quorate.executor.internal_api import is_loopback
 
 START_ERRORS = (SettingsError, ExecutorError)
+POLL_S = 0.05
 
 
 def start_problems(settings: NodeSettings, *more_steps: Callable[[NodeSettings], object]) -> list[str]:
@@ -69,9 +71,16 @@ def _handler_problems(settings: NodeSettings) -> Iterator[str]:
         try:
             handlers.load_plugins()
             executor.start(HANDLERS_S)  # the same timeout for imports and start hooks as in a real start
+            deadline = time.monotonic() + HANDLERS_S
+            while any(source.is_loading for source in executor.sources()) and time.monotonic() < deadline:
+                time.sleep(POLL_S)
             for source in handlers.view().sources:
                 if source.state in BROKEN_STATES:
                     yield f"handler source {source.name} cannot be loaded: {source.why}"
+                elif source.is_loading:
+                    yield f"the workers of handler source {source.name} did not start within {HANDLERS_S:g} s"
+                else:
+                    yield from source.start_errors
             yield from _failure_of(handlers.check_guarantees)
             yield from _failure_of(handlers.listen_for_workers)
         except START_ERRORS as error:

@@ -291,7 +291,7 @@ class PeerView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., connected: _Optional[bool] = ..., round_trip_ms: _Optional[float] = ...) -> None: ...
 
 class ViewResponse(_message.Message):
-    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems")
+    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems", "start_errors")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -324,6 +324,7 @@ class ViewResponse(_message.Message):
     LEDGER_LOST_MS_FIELD_NUMBER: _ClassVar[int]
     UPGRADE_WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
+    START_ERRORS_FIELD_NUMBER: _ClassVar[int]
     name: str
     peer: str
     api: str
@@ -349,7 +350,8 @@ class ViewResponse(_message.Message):
     ledger_lost_ms: int
     upgrade_waits_for: _containers.RepeatedScalarFieldContainer[str]
     problems: _containers.RepeatedCompositeFieldContainer[ProblemView]
-    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ...) -> None: ...
+    start_errors: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ProblemView(_message.Message):
     __slots__ = ("about", "action", "reason", "sentence", "is_wrong")
@@ -629,7 +631,7 @@ class ReloadHandlersRequest(_message.Message):
     def __init__(self, name: _Optional[str] = ...) -> None: ...
 
 class SourceView(_message.Message):
-    __slots__ = ("name", "kind", "version", "state", "handlers", "why", "newest", "is_loading")
+    __slots__ = ("name", "kind", "version", "state", "handlers", "why", "newest", "is_loading", "start_errors")
     NAME_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -638,6 +640,7 @@ class SourceView(_message.Message):
     WHY_FIELD_NUMBER: _ClassVar[int]
     NEWEST_FIELD_NUMBER: _ClassVar[int]
     IS_LOADING_FIELD_NUMBER: _ClassVar[int]
+    START_ERRORS_FIELD_NUMBER: _ClassVar[int]
     name: str
     kind: str
     version: str
@@ -646,7 +649,8 @@ class SourceView(_message.Message):
     why: str
     newest: str
     is_loading: bool
-    def __init__(self, name: _Optional[str] = ..., kind: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., why: _Optional[str] = ..., newest: _Optional[str] = ..., is_loading: _Optional[bool] = ...) -> None: ...
+    start_errors: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., kind: _Optional[str] = ..., version: _Optional[str] = ..., state: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., why: _Optional[str] = ..., newest: _Optional[str] = ..., is_loading: _Optional[bool] = ..., start_errors: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WaitingView(_message.Message):
     __slots__ = ("handler", "tasks")

@@ -436,9 +436,9 @@ class Executor:
     def load(self, source: Source, *, trial: bool = True) -> None:
         """Add a source of handlers, or replace a source with a new version.
 
-        A new version takes over without losing, duplicating or delaying tasks. If it cannot be loaded, or the first
-        five runs of one of its handlers all fail although the old version worked, the old version stays in use. The
-        call returns immediately; use `sources` to see the result.
+        A new version takes over without losing or duplicating tasks. The old version stays in use if the new one cannot
+        be loaded, if its workers cannot start, or if the first five runs of one of its handlers all fail although the
+        old version worked. The call returns immediately; use `sources` to see the result.
 
         Args:
             source: The source. It is a new version if a source with the same name is already loaded.
@@ -647,7 +647,7 @@ class Executor:
 
     def sources(self) -> list[SourceStatistics]:
         """Return the state, handlers and latest error of every source."""
-        return self._intake.call(lambda: self._owner.versions.statistics(self.handlers))
+        return self._intake.call(self._owner.sources.statistics)
 
     def runs(self) -> Mapping[str, HandlerRuns]:
         """Return run counts and timing histograms since the executor started, by handler name."""

@@ -10,20 +10,25 @@ applies that decision:
 - If no source provides the handler any more, its queued tasks end as UNKNOWN_HANDLER. The cluster treats such tasks as
   never started, so a node that still has the handler can run them.
 - Runners of an obsolete version finish their tasks and exit.
+
+It also watches the pools of a starting version, and reports to `SourceVersions` whether their workers have started.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
-from quorate.executor.engine.source_versions import SourceVersions
+from quorate.executor.engine.source_versions import SourceStatistics, SourceVersions
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.source import Source
 from quorate.executor.running.submission import SubmittedFunction
+from quorate.executor.scheduling.capacity_view import FAILED_STARTS_MAX
+from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.task import Status
 
@@ -52,6 +57,8 @@ class SourceChanges:
         self._scheduler, self._outcomes = scheduler, outcomes
         self._guarantee, self._is_up = guarantee, is_up
         self._unproven: frozenset[str] = frozenset()  # handlers that have yet to succeed in a new version
+        # For each starting version, the workers that could not start before it either, and so cause no rollback.
+        self._starting: dict[Source, set[str]] = {}
         self._removed: set[str] = set()  # names of removed handlers
         self._swept_at_s = 0.0  # when `_end_orphaned_tasks` last ran
 
@@ -88,7 +95,10 @@ class SourceChanges:
             why = f"the default guarantee is '{self._guarantee}', but {error}"
             self._versions.failed(source, why)
         else:
-            self._versions.loaded(source, declared, now)
+            self._versions.loaded(source, declared, now, is_starting=not source.is_remote)
+            if source not in self._starting and source in self._versions.starting():
+                pools = (pool for pool in self._scheduler.pools.values() if pool.source.name == source.name)
+                self._starting[source] = {_workers(pool) for pool in pools if pool.source != source and _error(pool)}
         self._synchronize(now)
 
     def failed(self, source: Source, why: str, now: float) -> None:
@@ -97,10 +107,12 @@ class SourceChanges:
         self._synchronize(now)
 
     def turn(self, now: float) -> None:
-        """Report recent runs to `SourceVersions`, which may then accept a new version or roll it back.
+        """Report recent starts and runs to `SourceVersions`, which may then accept a new version or roll it back.
 
         The main loop calls this once per iteration.
         """
+        if self._starting:
+            self._report_starts(now)
         if self._removed and now - self._swept_at_s >= SWEEP_S:
             self._end_orphaned_tasks(now)
         # Failed runs are always reported. Successful runs matter (`needs_successes`) only while a new version is on
@@ -114,6 +126,29 @@ class SourceChanges:
         self._outcomes.needs_successes = self._versions.needs_successes
         if self._versions.obsolete or self._versions.unproven() != self._unproven:
             self._synchronize(now)
+
+    def statistics(self) -> list[SourceStatistics]:
+        """Return the status of every source, with the errors of its workers that cannot start."""
+        return [
+            replace(each, start_errors=tuple(filter(None, map(_error, self._pools(each.source)))))
+            for each in self._versions.statistics(self._table.handlers)
+        ]
+
+    def _pools(self, source: Source) -> list[Pool]:
+        """Return the pools for which the executor starts workers of this version."""
+        pools = () if source.is_remote else self._scheduler.pools.values()
+        return [pool for pool in pools if pool.is_wanted and not pool.is_leaving and pool.source == source]
+
+    def _report_starts(self, now: float) -> None:
+        """Report each starting version whose pools have all started a worker, or of which one has failed to."""
+        starting = self._versions.starting()
+        self._starting = {source: names for source, names in self._starting.items() if source in starting}
+        for source, failed_before in self._starting.items():
+            unstarted = [pool for pool in self._pools(source) if not pool.has_started]
+            errors = [_error(pool) for pool in unstarted if pool.failed_starts and _workers(pool) not in failed_before]
+            if (errors and self._versions.can_roll_back(source)) or all(pool.failed_starts for pool in unstarted):
+                self._versions.started(source, now, "; ".join(errors))
+                self._synchronize(now)
 
     def _end_orphaned_tasks(self, now: float) -> None:
         """End the queued tasks of removed handlers. This is repeated, because a dying runner can requeue more."""
@@ -142,3 +177,13 @@ class SourceChanges:
         for source in obsolete:
             self._scheduler.drop(source, now)
         self._outcomes.needs_successes = self._versions.needs_successes
+
+
+def _workers(pool: Pool) -> str:
+    return f"the workers of handler {pool.handler!r}" if pool.handler else f"the {pool.form} workers"
+
+
+def _error(pool: Pool) -> str:
+    """Return why a pool has no worker, or "". A pool that has worked before must have failed repeatedly."""
+    is_failing = pool.failed_starts >= (FAILED_STARTS_MAX if pool.has_started else 1) and not any(pool.ready())
+    return f"{_workers(pool)} cannot start: {pool.failure}" if is_failing else ""

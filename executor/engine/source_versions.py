@@ -3,8 +3,11 @@
 A source with an existing name is a new version. It loads while the old version keeps running, and takes over when its
 first runner is ready. It is then *on trial*: the old version is kept idle until each handler that both versions have
 has succeeded once, or a minute has passed. If the first five runs of such a handler all fail, and it was not already
-failing, the source is rolled back. A version that cannot be loaded never takes over. A version that is
-added without a trial replaces the old one as soon as it is ready.
+failing, the source is rolled back. A version that cannot be loaded never takes over.
+
+A version is *starting* from the takeover until each type of worker that it needs has started, such as those that call a
+handler's `setup`. If they cannot start, it is rolled back. A version that is added without a trial replaces the old one
+as soon as it has started.
 
 If two sources declare the same handler name, the source that was added first wins.
 
@@ -54,7 +57,8 @@ class SourceStatistics:
         why: Its latest error, or the reason why a newer version was rejected. Empty if there is none.
         newest: The version that was added last. It differs from the current version while it loads, and after it was
             rejected or rolled back.
-        is_loading: Whether the newest version is still being loaded.
+        is_loading: Whether the newest version is still being loaded, or its workers are still starting.
+        start_errors: A message for each type of worker of the current version that cannot start.
     """
 
     source: Source
@@ -63,6 +67,7 @@ class SourceStatistics:
     why: str = ""
     newest: str = ""
     is_loading: bool = False
+    start_errors: tuple[str, ...] = ()
 
 
 @dataclass(slots=True, kw_only=True)
@@ -77,8 +82,10 @@ class _SourceEntry:
     state: SourceState = SourceState.LOADING
     declared: tuple[Handler, ...] = ()
     why: str = ""
+    rejection: str = ""  # why the newest version was rejected or rolled back
     newest: str = ""  # empty until a second version is added
     incoming: Source | None = None
+    is_starting: bool = False  # whether some workers of `current` have neither started nor failed to
     has_trial: bool = True  # whether `incoming` gets a trial
     previous: Source | None = None
     previous_declared: tuple[Handler, ...] = ()
@@ -112,7 +119,7 @@ class SourceVersions:
             return True
         if source == entry.incoming or (source == entry.current and entry.state is not SourceState.DISABLED):
             return False
-        entry.newest, entry.has_trial = source.version, trial
+        entry.newest, entry.has_trial, entry.rejection = source.version, trial, ""
         # A working version stays current while the new one loads. Any other version is replaced immediately.
         if entry.state in (SourceState.READY, SourceState.ON_TRIAL):
             self._retire(entry.incoming)
@@ -154,18 +161,32 @@ class SourceVersions:
 
     # Events from runners.
 
-    def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
-        """Record that a runner has loaded the source and declared these handlers."""
+    def loaded(self, source: Source, declared: Sequence[Handler], now: float, *, is_starting: bool = False) -> None:
+        """Record that a runner has loaded the source and declared these handlers.
+
+        With `is_starting`, a version that was loading stays in `starting` until `started` is called.
+        """
         entry = self._entries.get(source.name)
         if entry is None or source not in (entry.current, entry.incoming):
             return  # the version is obsolete
         handlers = tuple(replace(handler, source=source) for handler in declared)
+        if source == entry.incoming or entry.state in (SourceState.LOADING, SourceState.FAILED):
+            entry.is_starting = is_starting
         if source == entry.incoming:
             self._take_over(entry, handlers, now)
         elif entry.state is not SourceState.DISABLED:
             entry.declared = handlers
             if entry.state is not SourceState.ON_TRIAL:
                 entry.state = SourceState.READY
+
+    def started(self, source: Source, now: float, error: str = "") -> None:
+        """Record that the workers of a starting version have started, or roll it back because of their `error`."""
+        entry = self._entries[source.name]
+        entry.is_starting, entry.trial_ends_s = False, now + TRIAL_S
+        if entry.previous is not None and error:
+            self._roll_back(entry, error)
+        elif entry.previous is not None and not entry.unproven:
+            self._end_trial(entry)
 
     def failed(self, source: Source, why: str) -> None:
         """Record that a runner failed to start. Other runners of a current version are not affected."""
@@ -175,12 +196,14 @@ class SourceVersions:
         if source == entry.incoming:
             self._retire(source)
             entry.incoming = None
-            self._report_error(
-                entry, f"version {source.version} was rejected, and version {entry.current.version} stays in use: {why}"
-            )
+            kept = entry.current.version
+            entry.rejection = f"version {source.version} was rejected, and version {kept} stays in use: {why}"
+            self._report_error(entry, entry.rejection)
         elif source == entry.current:
             if entry.state is SourceState.LOADING:
                 entry.state = SourceState.FAILED
+            if entry.rejection:  # it stays visible, because it is the outcome of the reload
+                why = f"{entry.rejection}; version {source.version} has an error too: {why}"
             self._report_error(entry, why)
 
     def ran(self, source: Source, succeeded: Iterable[str], failed: Iterable[str]) -> None:
@@ -192,18 +215,19 @@ class SourceVersions:
             self.failing.pop(name, None)
             if name in entry.unproven:
                 entry.unproven.discard(name)
-                if not entry.unproven:
+                if not (entry.unproven or entry.is_starting):
                     self._end_trial(entry)
         for name in failed:
             count = self.failing[name] = self.failing.get(name, 0) + 1
             if count >= RUNS and name in entry.unproven:
-                self._roll_back(entry, name)
+                del self.failing[name]
+                self._roll_back(entry, f"the first {RUNS} runs of {name!r} all failed")
                 return
 
     def tick(self, now: float) -> None:
         """End the trials that have lasted for `TRIAL_S`."""
         for entry in self._entries.values():
-            if entry.previous is not None and now >= entry.trial_ends_s:
+            if entry.previous is not None and now >= entry.trial_ends_s and not entry.is_starting:
                 self._end_trial(entry)
 
     # Views.
@@ -212,6 +236,13 @@ class SourceVersions:
     def needs_successes(self) -> bool:
         """Whether successful runs must be reported as well as failed ones, to end a trial or a run of failures."""
         return bool(self.failing) or any(entry.unproven for entry in self._entries.values())
+
+    def starting(self) -> list[Source]:
+        """Return the current versions whose workers are still starting."""
+        return [entry.current for entry in self._entries.values() if entry.is_starting]
+
+    def can_roll_back(self, source: Source) -> bool:
+        return self._entries[source.name].previous is not None
 
     def unproven(self) -> frozenset[str]:
         """Return the handlers that are on trial and have not yet had a successful run."""
@@ -253,7 +284,7 @@ class SourceVersions:
                 handlers=tuple(name for name, handler in active_handlers.items() if handler.source == entry.current),
                 why=entry.why,
                 newest=entry.newest or entry.current.version,
-                is_loading=entry.incoming is not None or entry.state is SourceState.LOADING,
+                is_loading=entry.incoming is not None or entry.state is SourceState.LOADING or entry.is_starting,
             )
             for entry in self._entries.values()
         ]
@@ -270,11 +301,14 @@ class SourceVersions:
         previous_names = {handler.name for handler in entry.previous_declared}
         failed_before = {name for name, count in self.failing.items() if count >= RUNS}
         entry.current, entry.incoming, entry.declared, entry.why = entry.incoming, None, handlers, ""
-        entry.unproven = ({handler.name for handler in handlers} & previous_names) - failed_before
-        entry.state, entry.trial_ends_s = SourceState.ON_TRIAL, now + TRIAL_S
+        if entry.has_trial:
+            entry.unproven = ({handler.name for handler in handlers} & previous_names) - failed_before
+        else:
+            entry.unproven = set()
+        entry.state, entry.trial_ends_s, entry.rejection = SourceState.ON_TRIAL, now + TRIAL_S, ""
         for name in previous_names:
             self.failing.pop(name, None)
-        if not (entry.unproven and entry.has_trial):
+        if not (entry.unproven or entry.is_starting):
             self._end_trial(entry)
 
     def _end_trial(self, entry: _SourceEntry) -> None:
@@ -282,19 +316,16 @@ class SourceVersions:
         entry.previous, entry.previous_declared, entry.state = None, (), SourceState.READY
         entry.unproven.clear()
 
-    def _roll_back(self, entry: _SourceEntry, name: str) -> None:
-        """Return to the previous version, because the handler `name` keeps failing in the current one."""
+    def _roll_back(self, entry: _SourceEntry, why: str) -> None:
+        """Return to the previous version."""
         assert entry.previous is not None
         rejected = entry.current
         self._retire(rejected)
         entry.current, entry.declared, entry.state = entry.previous, entry.previous_declared, SourceState.READY
-        entry.previous, entry.previous_declared = None, ()
+        entry.previous, entry.previous_declared, entry.is_starting = None, (), False
         entry.unproven.clear()
-        self.failing.pop(name, None)
-        why = f"the first {RUNS} runs of {name!r} all failed"
-        self._report_error(
-            entry, f"version {rejected.version} was rolled back to version {entry.current.version}: {why}"
-        )
+        entry.rejection = f"version {rejected.version} was rolled back to version {entry.current.version}: {why}"
+        self._report_error(entry, entry.rejection)
 
     def _retire(self, source: Source | None) -> None:
         if source is not None:

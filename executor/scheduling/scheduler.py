@@ -165,6 +165,7 @@ class Scheduler:
         pool, record = self._runners[runner]
         if record.state is RunnerState.STARTING:
             record.state = RunnerState.READY
+        pool.has_started = True
         pool.failed_starts, pool.start_at_s = 0, 0.0  # the source has loaded, so reset the restart backoff
         self.reassign_queues(now)
         self._needs_staffing = True

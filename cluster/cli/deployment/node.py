@@ -84,7 +84,8 @@ def node(
         typer.Option(
             "--check",
             help="Check the settings, certificates, tokens, handlers, disk, system limits and Kafka, then exit. "
-            "Imports the handlers and runs their start hooks, but does not join the cluster or run tasks.",
+            "Imports the handlers and runs their start hooks and setup functions, but does not join the cluster or "
+            "run tasks.",
         ),
     ] = False,
     json_output: JsonOption = False,

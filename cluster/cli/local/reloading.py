@@ -57,17 +57,21 @@ def reload_everywhere(client: Client, source: str, timeout_s: float | None) -> l
 
 
 def require_live(views: Sequence[HandlersView], source: str) -> None:
-    """Raise `QuorateError` if a node has rejected the new code."""
+    """Raise `QuorateError` if a node has rejected the new code, or cannot start its workers."""
     nodes_by_error: dict[str, list[str]] = {}
+    is_rejected = False
     for view in views:
         for loaded in _affected_sources(view, source):
             has_outcome = loaded.newest and not loaded.is_loading
             is_live = loaded.version == loaded.newest and loaded.state in LIVE
-            if has_outcome and not is_live:
-                nodes_by_error.setdefault(f"{loaded.name}: {' '.join(loaded.why.split())}", []).append(view.node)
+            if has_outcome and (not is_live or loaded.start_errors):
+                is_rejected |= not is_live
+                why = "; ".join(loaded.start_errors) if is_live else loaded.why
+                nodes_by_error.setdefault(f"{loaded.name}: {' '.join(why.split())}", []).append(view.node)
     if nodes_by_error:
         errors = (f"on {', '.join(nodes)}: {why}" for why, nodes in nodes_by_error.items())
-        raise QuorateError(f"the new code is not live {'; '.join(errors)}")
+        extent = "is not live" if is_rejected else "is only partly live"
+        raise QuorateError(f"the new code {extent} {'; '.join(errors)}")
 
 
 def summary(views: Sequence[HandlersView], source: str) -> str:

@@ -186,6 +186,7 @@ class NodeHandlers:
                 why=each.why,
                 newest=each.newest,
                 is_loading=each.is_loading,
+                start_errors=each.start_errors,
             )
             for each in self._executor.sources()
             if each.state is not SourceState.DISABLED

@@ -56,7 +56,7 @@ def diagnose(
 
 
 def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
-    """Find nodes that do not respond, are not ready or are disconnected, and a missing leader."""
+    """Find nodes that do not respond, are not ready, cannot start workers or are disconnected, and a missing leader."""
     answered = {node.peer for node in nodes}
     missing = {other.peer: other.name for node in nodes for other in node.peers if other.peer not in answered}
     for peer, name in sorted(missing.items()):
@@ -69,6 +69,8 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
         if not node.ready:
             why = node.why_not_ready or "see its log, or /readyz on its --probes address"
             yield Finding(is_wrong=True, about=node.name, sentence=f"the node is not ready: {why}")
+        for error in node.start_errors:
+            yield Finding(is_wrong=True, about=node.name, sentence=error)
         for other in node.peers:
             if other.peer in answered and not other.connected:
                 yield Finding(

@@ -1,8 +1,8 @@
 """Summarizes the cluster's health from the reports of its nodes, for `quorate status`.
 
 The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, no upgrade is
-stalled, and neither Kafka nor a disk holds up tasks. Dead-lettered tasks, and tasks that may have taken effect twice,
-are reported but do not count against it.
+stalled, and neither Kafka nor a disk holds up tasks. Dead-lettered tasks, tasks that may have taken effect twice, and
+handlers that are missing or whose workers cannot start are reported but do not count against it.
 
 A node's `peer` is its Raft address.
 """
@@ -55,6 +55,7 @@ def health(views: Sequence[NodeView]) -> Health:
         sentences=(
             f"{ready} of {len(members)} nodes are ready; {leader_text}",
             *(f"{one.about}: {one.sentence}" for one in problems),
+            *(f"{view.name}: {error}" for view in views for error in view.start_errors),
             *(
                 f"{view.name} is drained and accepts no tasks; resume it with `quorate member drain {view.peer} --undo`"
                 for view in views

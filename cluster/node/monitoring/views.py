@@ -158,6 +158,9 @@ class NodeViews:
             drain=self._drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
             problems=(*_disk_problems(self._ledger.disk_full), *self._problems.current()),
+            start_errors=tuple(
+                f"{each.source.name}: {error}" for each in self._executor.sources() for error in each.start_errors
+            ),
         )
 
     def _recent_loss_ms(self) -> int:

@@ -42,7 +42,8 @@ class SourceView:
         why: Its most recent error, or empty.
         newest: The version that was requested last. It differs from `version` while it loads, and after it was rejected
             or rolled back. Empty if the node runs 0.2.0 or earlier.
-        is_loading: Whether the newest version is still being loaded.
+        is_loading: Whether the newest version is still being loaded, or its workers are still starting.
+        start_errors: A message for each type of worker that cannot start, for example because a `setup` fails.
     """
 
     name: str
@@ -53,6 +54,7 @@ class SourceView:
     why: str = ""
     newest: str = ""
     is_loading: bool = False
+    start_errors: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -120,6 +120,7 @@ class NodeView:
             the last week. Otherwise 0.
         upgrade_waits_for: The peer addresses of the old or absent nodes that keep a rolling upgrade from finishing.
         problems: Its lasting problems with Kafka or its disk. Empty if it runs a version before 0.4.
+        start_errors: For each type of worker that it cannot start, the handler source and the error.
     """
 
     name: str
@@ -147,6 +148,7 @@ class NodeView:
     ledger_lost_ms: int = 0
     upgrade_waits_for: tuple[str, ...] = ()
     problems: tuple[ProblemView, ...] = ()
+    start_errors: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

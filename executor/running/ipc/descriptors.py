@@ -15,7 +15,7 @@ import msgpack
 from quorate.executor.errors import FrameError
 
 DATAGRAM_BYTES_MAX = 65_536
-FDS_MAX = 3
+FDS_MAX = 4
 
 
 def send(connection: socket.socket, message: Sequence[object], fds: Sequence[int] = ()) -> None:

@@ -24,6 +24,7 @@ class WorkerSpec:
         log: Format of task output in the node's log, or `None` to omit it.
         handler: The one handler that this worker is for, or "" if it runs any.
         cores: Its share of the machine.
+        modules_fd: For a worker of one handler, the file of `SavedModules`.
     """
 
     number: int
@@ -36,12 +37,13 @@ class WorkerSpec:
     log: LogForm | None = None
     handler: str = ""
     cores: int = 1
+    modules_fd: int | None = None
 
 
 def fork_request(
     number: int, form: Form, slots: int, source: Source, log: LogForm | None, handler: str, cores: int
 ) -> list[object]:
-    """Build a request for the fork server. The caller sends the three descriptors with it."""
+    """Build a request for the fork server. The caller sends the descriptors with it."""
     return ["fork", number, form.value, slots, source.to_fields(), log and log.value, handler, cores]
 
 
@@ -52,6 +54,7 @@ def read_request(request: object, fds: list[int]) -> WorkerSpec:
             data,
             control,
             table,
+            *modules,
         ] if form in list(Form):
             return WorkerSpec(
                 number=number,
@@ -64,5 +67,6 @@ def read_request(request: object, fds: list[int]) -> WorkerSpec:
                 log=LogForm(str(log)) if log else None,
                 handler=handler,
                 cores=cores,
+                modules_fd=modules[0] if modules else None,
             )
     raise FrameError(f"the fork server received an unknown request: {request!r} with {len(fds)} file descriptors")

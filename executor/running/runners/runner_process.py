@@ -44,9 +44,11 @@ class RunnerProcess(Runner):
         log: LogForm | None = None,
         handler: str = "",
         cores: int = 1,
+        modules_fd: int | None = None,
     ) -> None:
         super().__init__(number, "the worker process 0", source, slots)  # `forked` puts the real pid in the name
         self.form, self._log, self._handler, self._cores = form, log, handler, cores
+        self._shared_fds = [] if modules_fd is None else [modules_fd]  # the supervisor closes them
         self.pidfd = -1
         self.cause = ""
         self._child_sockets: list[socket.socket] = []
@@ -65,7 +67,7 @@ class RunnerProcess(Runner):
     def ask_for_fork(self, server: ForkServerClient) -> None:
         """Request the fork, or raise `OSError`. While `pid` is 0, this may be repeated with another fork server."""
         request = fork_request(self.number, self.form, self.slots, self.source, self._log, self._handler, self._cores)
-        server.ask(request, [*(end.fileno() for end in self._child_sockets), self._slots_fd])
+        server.ask(request, [*(end.fileno() for end in self._child_sockets), self._slots_fd, *self._shared_fds])
 
     def forked(self, event: Forked) -> None:
         """Record the new process. If no pidfd can be opened to detect its exit, kill it and raise `OSError`."""

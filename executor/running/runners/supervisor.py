@@ -11,16 +11,19 @@ from __future__ import annotations
 
 import logging
 import math
+import os
 import selectors
 from collections.abc import Callable, Sequence
 from functools import partial
 
 from quorate.executor.errors import FrameError
+from quorate.executor.handlers.source import Source
 from quorate.executor.running.ipc.frames import Message
 from quorate.executor.running.runners.channel import Channel
 from quorate.executor.running.runners.fork_server_client import ExitCode, Forked, ForkServerClient, NotForked, Oversized
 from quorate.executor.running.runners.runner import Runner
 from quorate.executor.running.runners.runner_process import RunnerProcess
+from quorate.executor.running.system.linux_calls import memory_file
 from quorate.executor.scheduling.pools.instructions import Start
 from quorate.executor.values.task import LogForm
 
@@ -55,6 +58,7 @@ class RunnerSupervisor:
         self._server: ForkServerClient | None = None
         self._log_form, self._memory_mb = log, memory_mb or 0
         self._last_will: tuple[str, ...] = ()
+        self._module_files: dict[tuple[Source, str], int] = {}  # for `SavedModules`, by version and handler
         self._is_first_server = True
         self._started_s = 0.0  # when the fork server was last started
         self._next_start_s = 0.0
@@ -88,8 +92,10 @@ class RunnerSupervisor:
 
     def start(self, request: Start, now: float) -> None:
         """Start a worker process. Raises `OSError`, and adds no runner, if descriptors or memory are exhausted."""
+        source, handler = request.source, request.handler
+        modules_fd = self._module_file(source, handler) if handler else None
         runner = RunnerProcess(
-            request.runner, request.form, request.slots, request.source, self._log_form, request.handler, request.cores
+            request.runner, request.form, request.slots, source, self._log_form, handler, request.cores, modules_fd
         )
         runner.hold(self.lease, self._until_s)
         self.runners[runner.number] = runner
@@ -97,6 +103,17 @@ class RunnerSupervisor:
             self._selector.register(channel.socket, selectors.EVENT_READ, partial(self._on_channel, runner, channel))
         if self._server is not None:
             self._fork(runner, self._server, now)
+
+    def _module_file(self, source: Source, handler: str) -> int:
+        """Return the file that a handler's own workers share, and close those of versions that have no runner left."""
+        self._close_module_files(keep={source, *(runner.source for runner in self.runners.values())})
+        if (source, handler) not in self._module_files:
+            self._module_files[source, handler] = memory_file("quorate-modules")
+        return self._module_files[source, handler]
+
+    def _close_module_files(self, keep: set[Source]) -> None:
+        for key in [key for key in self._module_files if key[0] not in keep]:
+            os.close(self._module_files.pop(key))
 
     def ensure_fork_server(self, now: float) -> None:
         """Start a fork server if there is none and the backoff has passed, and send it all pending fork requests."""
@@ -277,6 +294,7 @@ class RunnerSupervisor:
         for runner in self.runners.values():
             runner.close()
         self.runners.clear()
+        self._close_module_files(keep=set())
         if self._server is not None:
             self._server.close()
             self._server = None

@@ -47,6 +47,7 @@ from quorate.executor.running.worker_process.reporting.output import Output
 from quorate.executor.running.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.running.worker_process.reporting.task_lines import TaskLines
 from quorate.executor.running.worker_process.reporting.task_log import TaskLog
+from quorate.executor.running.worker_process.saved_modules import SavedModules
 from quorate.executor.running.worker_process.services import WorkerServices
 from quorate.executor.running.worker_process.side_thread import SideThread
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
@@ -74,6 +75,7 @@ def main(spec: WorkerSpec) -> int:
     programs.install()
     task_log, failures = TaskLog(output), FailureReports(output)
     side_thread = SideThread(control, failures.report, output, programs)
+    saved_modules = None if spec.modules_fd is None else SavedModules(spec.modules_fd)
     try:
         handlers = load(spec.source)
         task_log.install()
@@ -100,6 +102,8 @@ def main(spec: WorkerSpec) -> int:
     except HandlerLoadError as error:
         side_thread.post_and_wait(["refused", utf8_safe(str(error))], LOAD_ERROR_SEND_S)
         return 1
+    if saved_modules is not None:
+        saved_modules.save(spec.source.parts)
     declared = [each.declaration.to_fields() for each in handlers.values()]
     hello: list[object] = ["hello", PROTOCOL, spec.form.value, declared]
     side_thread.attach(form, services.drain, hello)  # sends the hello, which tells the node that the worker is ready

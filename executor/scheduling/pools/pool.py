@@ -63,6 +63,7 @@ class Pool:
         outside: By lane, the tasks that are waiting for this pool but have not been passed to the executor yet.
         arrivals: The rates at which short and long work arrives, from which the reserve is computed.
         cores_per_runner: How many threads a numerical library should start in each new runner.
+        has_started: One of its runners has become ready.
         failed_starts: Number of consecutive attempts after which a runner exited early. It determines the backoff.
         failure: Why the last of those runners exited.
         last_finished_s: When a task last ended in one of its runners.
@@ -109,6 +110,7 @@ class Pool:
         self.arrivals = Arrivals()
         self.outside: dict[Lane, OutsideBacklog] = {}
         self.cores_per_runner = 1
+        self.has_started = False
         self.failed_starts, self.failure = 0, ""
         self.last_finished_s = float("-inf")
         self.start_at_s = 0.0

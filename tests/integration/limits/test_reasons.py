@@ -100,5 +100,23 @@ def test_workers_that_cannot_start_are_reported_with_their_error(
     keys = list(client.submit_many("embed", [()] * 6).keys)
     await_everywhere(cluster, client, "embed", keys[-1], "failing-workers", "the model file is damaged")
     until(lambda: "error    handler embed" in command(cluster, "doctor"), "doctor reports the error")
+    error = "the workers of handler 'embed' cannot start: start hook"
+    until(lambda: error in command(cluster, "status") and error in command(cluster, "doctor"), "the node reports it")
     broken.unlink()
     until_finished(client, keys)
+
+
+def test_a_reload_fails_if_a_setup_fails(cluster: LocalCluster, broken: Path) -> None:
+    assert "the new code is live" in command(cluster, "handlers", "reload")  # so no worker of `embed` is starting
+    broken.touch()
+    try:
+        said = " ".join(command(cluster, "handlers", "reload").split())
+        assert "the new code is not live" in said
+        assert "was rolled back" in said
+        assert "the model file is damaged" in said
+        until(lambda: "the model file is damaged" in command(cluster, "status"), "the old version fails too")
+        assert "is only partly live" in " ".join(command(cluster, "handlers", "reload").split())
+    finally:
+        broken.unlink()
+    assert "the new code is live" in command(cluster, "handlers", "reload")
+    assert "cannot start" not in command(cluster, "status")

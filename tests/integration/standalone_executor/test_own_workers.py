@@ -22,6 +22,7 @@ from quorate.executor import handler
 HERE, MODEL = Path(__file__).parent, []
 
 def load():
+    {before}
     for gpu in range({gpus}):
         lock = open(HERE / f"gpu{{gpu}}", "w")
         try:
@@ -49,12 +50,12 @@ def deploy(tmp_path, monkeypatch):
     module, started = f"models_{uuid.uuid4().hex}", []
     monkeypatch.syspath_prepend(tmp_path)
 
-    def deploy(options, gpus, *, is_async=False, version=1):
+    def deploy(options, gpus, *, is_async=False, version=1, before="", trial=True):
         keyword, sleep = ("async def", "await asyncio.sleep") if is_async else ("def", "time.sleep")
-        text = SOURCE.format(options=options, gpus=gpus, keyword=keyword, sleep=sleep, version=version)
+        text = SOURCE.format(options=options, gpus=gpus, keyword=keyword, sleep=sleep, version=version, before=before)
         (tmp_path / f"{module}.py").write_text(text + "#" * version)
         if started:
-            started[0].executor.load(replace(of_modules((module,)), version=str(version)))
+            started[0].executor.load(replace(of_modules((module,)), version=str(version)), trial=trial)
         else:
             started.append(ExecutorHarness([module]))
         return started[0]
@@ -104,6 +105,42 @@ def test_a_new_version_loads_its_model_once_the_old_one_has_finished(deploy, tmp
     (tmp_path / "gate").touch()
     assert harness.outcome(running).status is Status.DONE
     assert decode_value(harness.outcome(waiting).result)[1:] == [1, 2]
+
+
+BROKEN = "raise OSError('no model')"
+
+
+def settled(harness):
+    """Wait until the workers of the newest version have started or failed to, and return the source's status."""
+    await_that(lambda: not harness.executor.sources()[0].is_loading, "the source is still loading")
+    return harness.executor.sources()[0]
+
+
+@pytest.mark.parametrize(("trial", "before"), [(True, BROKEN), (False, BROKEN), (True, "os._exit(3)")])
+def test_a_failing_setup_brings_back_the_old_code_although_its_file_has_changed(deploy, trial, before):
+    harness = deploy("concurrency=1, recycle_after=1", 1)
+    assert harness.value("infer")[1:] == [1, 1]
+    deploy("concurrency=1", 1, version=2, before=before, trial=trial)
+    source = settled(harness)
+    assert (source.source.version, source.newest) == ("1", "2")
+    assert "was rolled back to version 1: the workers of handler 'infer' cannot start" in source.why
+    assert [harness.value("infer")[1:] for _ in range(2)] == [[1, 1]] * 2
+    deploy("concurrency=1", 1, version=3)
+    assert settled(harness).source.version == "3"
+    assert harness.value("infer")[1:] == [1, 3]
+
+
+def test_a_setup_that_never_worked_is_reported_and_holds_up_no_other_handler(deploy):
+    harness = deploy("concurrency=1", 1, before=BROKEN)
+    [error] = settled(harness).start_errors
+    assert "'infer'" in error
+    assert "OSError: no model" in error
+    assert harness.value("other") == 0
+    deploy("concurrency=1", 1, version=2, before=BROKEN)
+    source = settled(harness)
+    assert (source.source.version, len(source.start_errors)) == ("2", 1)
+    deploy("concurrency=1", 1, version=3)
+    assert settled(harness).start_errors == ()
 
 
 @pytest.mark.parametrize(

@@ -48,6 +48,37 @@ def test_good_settings_have_no_problem_and_the_data_directory_is_left_alone(tmp_
     assert not (tmp_path / "data").exists()
 
 
+FAILING_SETUP = """
+import time
+from quorate import handler
+def load():
+    time.sleep(0.5)
+    raise OSError("no model")
+@handler(concurrency=1, setup=load)
+def embed(): pass
+"""
+HOOK_THAT_WORKS_ONCE = """
+from quorate import handler, on_worker_start
+@on_worker_start
+def take_port(): open(__file__ + ".port", "x").close()
+@handler
+def order(): pass
+@handler
+async def notify(): pass
+"""
+
+
+@pytest.mark.parametrize(("code", "words"), [(FAILING_SETUP, "no model"), (HOOK_THAT_WORKS_ONCE, "FileExistsError")])
+def test_workers_that_cannot_start_are_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: str, words: str
+) -> None:
+    (tmp_path / "unstartable.py").write_text(code)
+    monkeypatch.syspath_prepend(tmp_path)
+    found = problems(tmp_path, handlers=("unstartable",))
+    assert found
+    assert all(words in problem for problem in found)
+
+
 def test_a_missing_plugin_directory_or_worker_token_is_reported(tmp_path: Path) -> None:
     [plugins] = problems(tmp_path, plugins=tmp_path / "no-plugins")
     assert "no-plugins" in plugins

@@ -64,6 +64,21 @@ def test_a_version_without_a_trial_is_never_rolled_back() -> None:
     assert (state(sources), sources.obsolete, sources.unproven()) == ((V2, SourceState.READY), [SHOP], frozenset())
 
 
+@pytest.mark.parametrize("trial", [True, False])
+@pytest.mark.parametrize(("error", "winner", "loser"), [("", V2, SHOP), ("no model", SHOP, V2)])
+def test_the_old_version_is_kept_until_the_workers_of_the_new_one_have_started(
+    trial: bool, error: str, winner: Source, loser: Source
+) -> None:
+    sources = loaded(SHOP)
+    sources.add(V2, trial=trial)
+    sources.loaded(V2, [PAY, MAIL], 0.0, is_starting=True)
+    sources.ran(V2, ["pay", "mail"], [])
+    sources.tick(2 * TRIAL_S)
+    assert (outcome(sources), sources.obsolete) == (("2", "2", True), [])
+    sources.started(V2, 2 * TRIAL_S, error)
+    assert (state(sources), sources.obsolete, sources.starting()) == ((winner, SourceState.READY), [loser], [])
+
+
 def test_a_source_travels_as_plain_values() -> None:
     source = Source(
         name="app.jar", kind=Kind.PYTHON, parts=("a", "b"), version="3", options=(("heap", "64m"),), form=Form.THREADS
