@@ -29,6 +29,7 @@ from quorate.executor.errors import (
     JavaMissing,
     PayloadError,
     RetryLater,
+    ShutdownInterrupt,
     TaskCancelled,
     TaskDied,
     TaskFailed,
@@ -41,7 +42,7 @@ from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.failure import Failure
 from quorate.executor.handlers.guarantee import CheckTerms, CheckWhen, Guarantee
-from quorate.executor.handlers.hooks import on_failure, on_worker_start, on_worker_stop
+from quorate.executor.handlers.hooks import around_task, on_failure, on_worker_start, on_worker_stop
 from quorate.executor.handlers.limit import Limit
 from quorate.executor.handlers.registry import handler
 from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
@@ -137,6 +138,7 @@ __all__ = [
     "RetryLater",
     "RunnerStatistics",
     "Sample",
+    "ShutdownInterrupt",
     "Source",
     "SourceState",
     "SourceStatistics",
@@ -149,6 +151,7 @@ __all__ = [
     "TaskPlace",
     "TaskTimedOut",
     "TimeLimitExceeded",
+    "around_task",
     "convert",
     "decide",
     "decode_arguments",

@@ -153,6 +153,14 @@ class TaskCancelled(BaseException):
     """
 
 
+class ShutdownInterrupt(BaseException):
+    """Raised inside a handler that is still running near the end of a shutdown's grace period.
+
+    It derives from `BaseException`, so `except Exception` does not catch it. Clean up if necessary, and let it
+    propagate. The run does not use an attempt.
+    """
+
+
 class AlreadyMarked(BaseException):
     """Raised inside a handler by a fencing check when another attempt has already started or completed the effect.
 

@@ -38,6 +38,7 @@ from quorate.executor.running.worker_process.reporting.batch_outcomes import bat
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.reporting.output import Capture, Output
 from quorate.executor.running.worker_process.reporting.task_log import TaskLog
+from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.annotations import signature_of
 from quorate.executor.values.encoding.payload import decode_value, encode_value
 from quorate.executor.values.task import Answer, CheckResult, Progress, Sample
@@ -102,6 +103,7 @@ def run(
         attempt=attempt,
         handler=call.handler,
         kind=kind,
+        is_last_attempt=call.retry is None or attempt >= call.retry.max_attempts,
         report=lambda done, total, note: reports.append(Progress(seq=0, key=key, done=done, total=total, note=note)),
     )
     try:
@@ -118,7 +120,7 @@ def run(
         with _capturing_output(capture):
             meter.begin()
             try:
-                value = call_here(call, call.function, limit_s, positional, named)
+                value = call_here(call, wrapped(call, (), lambda: context), limit_s, positional, named)
             finally:
                 sample = meter.end(io_s=context.io_s)
     finally:
@@ -176,7 +178,7 @@ def check(
         return CheckResult(Answer.UNKNOWN, str(invalid))
     limit_s = timeout_s if timeout_s is not None else call.timeout_s
     try:
-        answer, why = call_here(call, call.function, limit_s, positional, named)
+        answer, why = call_here(call, wrapped(call, (), lambda: context), limit_s, positional, named)
     except TimeLimitExceeded:
         return CheckResult(Answer.UNKNOWN, f"the check did not answer within {limit_s:g} s")
     return CheckResult(Answer(answer), why)

@@ -216,7 +216,8 @@ class Executor:
         If a remote worker does not stop a task that has a lease, the call also waits until that lease has expired.
 
         Args:
-            grace_s: Seconds that running tasks get to finish before their processes are killed.
+            grace_s: Seconds until the processes of running tasks are killed. The last third of this time, at most five
+                seconds, is for cleaning up: it starts with a `ShutdownInterrupt` in each handler that is still running.
         """
         with self._start_lock:
             self._is_started = True  # prevents a later start
@@ -375,6 +376,21 @@ class Executor:
         """
         command = self._owner.commands.return_or_interrupt
         self._intake.post(partial(command, frozenset(seqs), kill_after_s))
+
+    def announce_shutdown(self, seqs: Collection[int], *, interrupt: bool) -> None:
+        """Set `context.stopping` for running tasks, because the service that they belong to is shutting down.
+
+        `stop` does this itself. The call returns immediately.
+
+        Args:
+            seqs: The tasks' `seq` numbers.
+            interrupt: Also raise `ShutdownInterrupt` in them. An interrupted task ends as `Status.LOST`, and one that
+                has not started as `Status.RETURNED`.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        self._intake.post(partial(self._owner.commands.announce_shutdown, frozenset(seqs), interrupt=interrupt))
 
     def give_back(self, handlers: Collection[str] = (), lanes: Collection[Lane] = ()) -> None:
         """Withdraw queued tasks by handler or lane. This is the 0.1 name of `return_queued`.

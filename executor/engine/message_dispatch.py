@@ -2,9 +2,8 @@
 
 `runners/messages.py` has already validated each message, so any exception here is a bug in the executor.
 
-A task is *abandoned* if its thread or coroutine could not be stopped and keeps running. If it has a lease, it must not
-run elsewhere until it is known to have stopped. Its runner is therefore *retired*: it finishes its other tasks, and
-then its process ends.
+A task is *abandoned* if its thread or coroutine could not be stopped and keeps running. It must not run elsewhere until
+it is known to have stopped. Its runner is therefore *retired*: it finishes its other tasks, and then its process ends.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.task import Progress
 
-WHY_RETIRED = "a task with a lease did not stop, and killing its process is the only way to be sure that it has ended"
+WHY_RETIRED = "an interrupted task did not stop, and killing its process is the only way to be sure that it has ended"
 
 
 class MessageDispatch:
@@ -64,11 +63,10 @@ class MessageDispatch:
                     programs={seq: ProgramsUse(*use) for seq, *use in message.programs},
                 )
             case TasksAbandoned(rows=rows):
-                has_leased_task = self._outcomes.abandoned(runner_number, rows, now)
-                if has_leased_task:
+                if self._outcomes.abandoned(runner_number, rows, now, can_be_killed=runner.can_be_killed):
                     self._scheduler.retire(runner_number, WHY_RETIRED, now)
             case AbandonedStopped(numbers=numbers):
-                self._outcomes.abandoned_stopped(runner_number, numbers)
+                self._outcomes.abandoned_stopped(runner_number, numbers, now)
             case TasksRecalled(numbers=numbers):  # the runner gave them back without starting them
                 self._outcomes.recalled(runner_number, numbers, now)
             case TaskProgress():

@@ -4,14 +4,15 @@ When a runner reports that tasks have ended, or exits, the tracker removes those
 their outcomes. A task can be removed only once, so duplicate and late results are ignored. Outcomes are recorded before
 statistics are updated, so that a bug in the statistics cannot lose an outcome.
 
-Two cases need more care:
+Three cases need more care:
 
 - The executor's caller *takes back* a task, for example to cancel it. A queued task ends immediately. If the task is
   already in a runner, the tracker notes the request and waits for the runner's report: the task may never have started,
   or it may have finished first, and then gets its actual outcome.
 - A runner *abandons* a task: it reports an outcome, such as a timeout, but cannot stop the task's thread or coroutine.
-  A task with a `lease` must not run twice concurrently, and reporting its outcome would let another node start it. That
-  outcome is held back until the code stops or the runner exits.
+  The task counts as running, and its outcome is held back, until the code stops or the runner exits. Reporting it would
+  start its retry or its successor. Only a task without a `lease` does not wait for a runner that cannot be killed.
+- A shutdown interrupts a task. If the task then fails, it ends as LOST, so that it does not use an attempt.
 
 The caller identifies a run by its `seq`. The scheduler and the runners identify it by its `number`. The task's `key` is
 only copied into the outcome.
@@ -20,7 +21,7 @@ only copied into the outcome.
 from __future__ import annotations
 
 from collections import Counter, deque
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from operator import itemgetter
 from typing import Any, NamedTuple
 
@@ -37,6 +38,7 @@ from quorate.executor.values.task import Fault, Outcome, Sample, Status, Task
 _FAILURES = (Status.FAILED, Status.TIMED_OUT)
 _FATAL_STATUSES = (Status.DIED, Status.TIMED_OUT)  # of a run that ended its runner
 _NOT_STARTED = (Status.RETURNED, Status.EXPIRED)
+WHY_STOPPED = "its node was stopped, and the grace period expired"
 DEATHS_MAX = 100  # maximum length of `OutcomeTracker.deaths`
 RUN_TIME_MIN_S = 0.001  # minimum run time that is reported in `run_times`
 
@@ -79,6 +81,7 @@ class OutcomeTracker:
         finished_checks: Number of checks that have finished since the start.
         counts: Number of outcomes by status since the start.
         is_stopping: Whether unstarted tasks end as RETURNED (never started) instead of being requeued.
+        interrupted_by_shutdown: The numbers of the unfinished tasks that a shutdown has interrupted.
         reports: Recent successes and failures, which decide whether a new version of the handlers is rolled back.
         needs_successes: Whether `reports` includes successful runs as well as failed ones.
         deaths: The latest runs that died with their process. A live worker has yet to call their `on_failure` hooks.
@@ -92,6 +95,7 @@ class OutcomeTracker:
         self._reports_done_separately = separate_done
         self.counts = dict.fromkeys(Status, 0)
         self.is_stopping = False
+        self.interrupted_by_shutdown: set[int] = set()
         self.finished_checks = 0
         self.needs_successes = False
         self.reports: list[RunReport] = []
@@ -102,7 +106,7 @@ class OutcomeTracker:
         self._taken_back: dict[int, tuple[int, Status]] = {}
         self._kill_at_s: dict[int, float] = {}  # task number -> time at which its runner is killed
         self._displaced: dict[int, Task] = {}  # by seq: tasks that an internal error may have kept out of the queue
-        self._held_back: dict[int, dict[int, Outcome]] = {}  # runner -> task number -> outcome
+        self._held_back: dict[int, dict[int, ResultRow]] = {}  # by runner and task number
 
     def end(self, task: Task, status: Status, error: str | None = None) -> None:
         """Record an outcome that no runner reported."""
@@ -185,6 +189,9 @@ class OutcomeTracker:
         """Forget the request to take a task back. Return its `unstarted_status`, or `None` if there was no request."""
         self._kill_at_s.pop(number, None)
         _, unstarted_status = self._taken_back.pop(number, (0, None))
+        if number in self.interrupted_by_shutdown:
+            self.interrupted_by_shutdown.remove(number)
+            return unstarted_status or Status.RETURNED
         return unstarted_status
 
     # Reports from runners.
@@ -222,7 +229,7 @@ class OutcomeTracker:
             for (handler, _), count in counts.items():
                 self._scheduler.tally.done(handler, count)
             self._record_samples(counts, [(by_number[row[0]], row[1:]) for row in samples], {}, now)
-        if self._taken_back:
+        if self._taken_back or self.interrupted_by_shutdown:
             for number in numbers:
                 self._pop_taken_back(number)
 
@@ -239,16 +246,19 @@ class OutcomeTracker:
                 outcomes[index] = outcomes[index]._replace(wall_s=wall_s, cpu_s=cpu_s)
         return outcomes
 
+    def abandoned(self, runner: int, rows: Sequence[ResultRow], now: float, *, can_be_killed: bool) -> bool:
+        """Record tasks whose code could not be stopped. Return whether an outcome is held back."""
+        held = {row[0]: row for row in rows if (task := self._scheduler.task(row[0])) and (can_be_killed or task.lease)}
+        self._held_back.setdefault(runner, {}).update(held)
+        self.ended(runner, [row for row in rows if row[0] not in held], now)
+        return bool(held)
+
+    def held_back(self, runner: int) -> Collection[int]:
+        """Return the numbers of the runner's abandoned tasks whose code may still be running."""
+        return self._held_back.get(runner, {}).keys()
+
     def ended(self, runner: int, rows: Sequence[ResultRow], now: float) -> None:
-        """Record tasks that ended with a result, printed output, an error or any status other than DONE."""
-        self._record_results(runner, rows, now, is_abandoned=False)
-
-    def abandoned(self, runner: int, rows: Sequence[ResultRow], now: float) -> bool:
-        """Record tasks whose code could not be stopped. Return whether an outcome is held back for a lease."""
-        return self._record_results(runner, rows, now, is_abandoned=True)
-
-    def _record_results(self, runner: int, rows: Sequence[ResultRow], now: float, *, is_abandoned: bool) -> bool:
-        """Record result rows, and return whether any outcome is held back.
+        """Record tasks that ended with a result, printed output, an error or any status other than DONE.
 
         A row is `(number, status, result, error, traceback, sample, output, fault)`.
         """
@@ -258,13 +268,19 @@ class OutcomeTracker:
         samples: list[tuple[Task | None, Sequence[Any]]] = []
         failed: list[str] = []  # the handler of each task that failed
         interrupted: Counter[str] = Counter()  # by handler: tasks that started, but neither succeeded nor failed
-        is_any_held = False
         is_batch_failure = False  # whether the failures come from one call of a batch handler
         for task, row in zip(tasks, rows, strict=True):
             if task is None:
                 continue
             number, sample = row[0], row[5]
             outcome = _outcome_from_row(task, row)
+            is_shutdown = number in self.interrupted_by_shutdown
+            unstarted_status = self._pop_taken_back(number)
+            if unstarted_status is not None and outcome.status is Status.RETURNED:
+                self._add(outcome._replace(status=unstarted_status))  # the status that the caller requested
+                continue
+            if is_shutdown and unstarted_status is not Status.CANCELLED:
+                outcome = _after_shutdown(outcome, task)
             # Collect statistics for the tasks that ran.
             if outcome.status not in _NOT_STARTED:
                 started[task.handler, task.kind] += 1
@@ -276,14 +292,6 @@ class OutcomeTracker:
                     interrupted[task.handler] += 1
                 if sample:
                     samples.append((task, sample))
-            if is_abandoned and task.lease:
-                is_any_held = True
-                self._held_back.setdefault(runner, {})[number] = outcome
-                continue
-            # A task that was taken back before it started gets the status that the caller requested.
-            unstarted_status = self._pop_taken_back(number) if self._taken_back else None
-            if unstarted_status is not None and outcome.status is Status.RETURNED:
-                outcome = outcome._replace(status=unstarted_status)
             self._add(outcome)
         if failed or self.needs_successes:
             # A batch handler runs many tasks in one call, so the failure of a whole call is one failed run.
@@ -293,7 +301,6 @@ class OutcomeTracker:
         self._record_samples(started, samples, unsuccessful, now)
         if is_batch_failure:
             self._scheduler.batch_failed(failed[0], now)
-        return is_any_held
 
     def _tally(self, counts: Mapping[HandlerKind, int], failed: Counter[str], stopped: Counter[str]) -> None:
         """Update the scheduler's numbers of successful and failed runs.
@@ -309,14 +316,10 @@ class OutcomeTracker:
         for handler, count in failed.items():
             tally.failed(handler, count)
 
-    def abandoned_stopped(self, runner: int, numbers: Sequence[int]) -> None:
+    def abandoned_stopped(self, runner: int, numbers: Iterable[int], now: float) -> None:
         """Release the held outcomes of abandoned tasks whose code has now stopped."""
         held = self._held_back.get(runner, {})
-        for number in numbers:
-            outcome = held.pop(number, None)
-            if outcome is not None:
-                self._pop_taken_back(number)
-                self._add(outcome)
+        self.ended(runner, [held.pop(number) for number in numbers if number in held], now)
 
     def _report_runs(self, runner: int, succeeded: Collection[str], failed: Collection[str]) -> None:
         """Add to `reports` the names of handlers that succeeded or failed in this runner."""
@@ -377,6 +380,10 @@ class OutcomeTracker:
         `statuses` has `(number, status)` for each task. The error messages include the runner's `name`, `how` it
         exited, and the reason why it was `killed`, if it was.
         """
+        held = self._held_back.pop(runner, {})  # the exit has also stopped any abandoned code
+        if held:
+            self.ended(runner, list(held.values()), now)
+            statuses = [(number, status) for number, status in statuses if number not in held]
         self.recalled(runner, [number for number, status in statuses if status is Status.RETURNED], now)
         started = [(number, status) for number, status in statuses if status is not Status.RETURNED]
         fatal_status = next((status for _, status in started if status in _FATAL_STATUSES), None)
@@ -404,9 +411,6 @@ class OutcomeTracker:
             source = self._scheduler.source(runner)
             if source is not None and status in _FATAL_STATUSES:
                 self.deaths.append(Death(source, task, status, text))
-        # The exit has also stopped any abandoned code.
-        self.abandoned_stopped(runner, tuple(self._held_back.get(runner, ())))
-        self._held_back.pop(runner, None)
 
     def _batch_died(self, runner: int, numbers: Sequence[int], status: Status, why: str, now: float) -> None:
         """End the tasks of a batch handler's call that took its process down. This counts as one failed run."""
@@ -425,6 +429,15 @@ class OutcomeTracker:
         self._report_runs(runner, (), [first.handler])
         if (source := self._scheduler.source(runner)) is not None:
             self.deaths.append(Death(source, first, status, template.error or why))
+
+
+def _after_shutdown(outcome: Outcome, task: Task) -> Outcome:
+    """Return the outcome of a run that a shutdown has interrupted. A result and a `RetryLater` request stay valid."""
+    is_postponed = outcome.fault is not None and outcome.fault.after_s is not None
+    if outcome.status not in (Status.CANCELLED, Status.FAILED) or is_postponed:
+        return outcome
+    error = f"{WHY_STOPPED}; {task.handler!r} was interrupted, so the task may have run in part"
+    return outcome._replace(status=Status.LOST, error=error, fault=None)
 
 
 def _index_of(numbers: Sequence[int], number: int) -> int:

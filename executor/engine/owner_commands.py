@@ -13,23 +13,31 @@ Callers identify a task by the `seq` that they chose. Runners know it by the tas
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from quorate.executor.engine.outcome_tracker import OutcomeTracker
+from quorate.executor.engine.outcome_tracker import WHY_STOPPED, OutcomeTracker
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.running.runners.exit_statuses import KillReason
+from quorate.executor.running.runners.runner import Runner
 from quorate.executor.running.runners.supervisor import RunnerSupervisor
 from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.stats import ExecutorStatistics, RunningTask, TaskPlace
 from quorate.executor.values.task import Lane, Status
 
-STOPPED = KillReason(number=None, status=Status.LOST, why="its node was stopped, and the grace period expired")
+STOPPED = KillReason(number=None, status=Status.LOST, why=WHY_STOPPED)
+CLEANUP_S_MAX = 5.0  # as after a timeout
 
 log = logging.getLogger(__name__)
+
+
+def cleanup_s(grace_s: float) -> float:
+    """Return how long before the end of a grace period the running tasks are interrupted."""
+    return min(CLEANUP_S_MAX, grace_s / 3)
 
 
 class OwnerCommands:
@@ -44,6 +52,7 @@ class OwnerCommands:
     ) -> None:
         self._handlers = handlers
         self.grace_ends_at_s: float | None = None
+        self._interrupt_at_s = math.inf
         self._scheduler, self._outcomes, self._supervisor = scheduler, outcomes, supervisor
 
     def stop(self, grace_s: float) -> None:
@@ -52,6 +61,7 @@ class OwnerCommands:
             return
         now = time.monotonic()
         self.grace_ends_at_s = now + grace_s
+        self._interrupt_at_s = self.grace_ends_at_s - cleanup_s(grace_s) if grace_s else math.inf
         self._outcomes.stop()
         tasks = [
             self._scheduler.task(task_number)
@@ -67,7 +77,37 @@ class OwnerCommands:
                 continue
             if unfinished_numbers := self._scheduler.numbers(runner.number):
                 runner.recall(unfinished_numbers)  # the runner gives back the tasks that have not started
+            runner.announce_shutdown(unfinished_numbers, self.grace_ends_at_s)
             runner.drain(now)  # it exits after finishing the others
+
+    def tick(self, now: float) -> None:
+        """Interrupt the tasks that are still running when only their time for cleaning up is left."""
+        if now >= self._interrupt_at_s:
+            self._interrupt_at_s = math.inf
+            for runner in self._supervisor.runners.values():
+                self._interrupt_for_shutdown(runner, self._scheduler.numbers(runner.number))
+
+    def announce_shutdown(self, seqs: frozenset[int], *, interrupt: bool) -> None:
+        """Notify tasks of a shutdown that leaves this executor running, such as that of a remote worker's node."""
+        if interrupt:
+            self.return_queued(seqs, (), ())
+        for runner, numbers in self._by_runner(self._scheduler.find(seqs)):
+            runner.announce_shutdown(numbers, math.inf)
+            if interrupt:
+                runner.recall(numbers)
+                self._interrupt_for_shutdown(runner, numbers)
+
+    def _interrupt_for_shutdown(self, runner: Runner, numbers: Sequence[int]) -> None:
+        self._outcomes.interrupted_by_shutdown.update(numbers)
+        for number in numbers:
+            runner.cancel(number, is_shutdown=True)
+
+    def _by_runner(self, sent: Iterable[tuple[int, int]]) -> list[tuple[Runner, list[int]]]:
+        """Group `(runner number, task number)` pairs by runner."""
+        numbers: dict[int, list[int]] = {}
+        for runner_number, task_number in sent:
+            numbers.setdefault(runner_number, []).append(task_number)
+        return [(self._supervisor.runners[runner_number], each) for runner_number, each in numbers.items()]
 
     def cancel(self, seq: int, kill_after_s: float | None) -> bool:
         """Cancel a task. Return `False` if the executor does not have it."""
@@ -84,11 +124,7 @@ class OwnerCommands:
         tasks whose handler has `finishes_when_cancelled` are not interrupted. Return whether any task was found.
         """
         queued, sent = self._outcomes.take_back(seqs, unstarted_status, time.monotonic(), kill_after_s)
-        numbers_by_runner: dict[int, list[int]] = {}
-        for runner_number, task_number in sent:
-            numbers_by_runner.setdefault(runner_number, []).append(task_number)
-        for runner_number, task_numbers in numbers_by_runner.items():
-            runner = self._supervisor.runners[runner_number]
+        for runner, task_numbers in self._by_runner(sent):
             runner.recall(task_numbers)
             for task_number in task_numbers:
                 may_finish = kill_after_s is None and self._finishes_when_cancelled(task_number)

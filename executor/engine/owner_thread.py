@@ -38,6 +38,7 @@ from quorate.executor.errors import FrameError
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee, check_name
 from quorate.executor.handlers.source import Source
+from quorate.executor.running.ipc.frames import BACKGROUND_S
 from quorate.executor.running.runners.exit_statuses import KillReason
 from quorate.executor.running.runners.messages import WorkerReady, parse_message
 from quorate.executor.running.runners.runner import Runner
@@ -55,9 +56,8 @@ TICK_S = 0.05  # the interval between ticks
 IDLE_TICK_S = 0.5  # the interval while no task is queued or running
 ENDING_TICK_S = 0.01  # the longest sleep while a runner is exiting
 GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use and CPU pressure
-# A draining runner finishes its tasks, runs the user's stop hooks and exits. If the hooks hang, it is
-# killed, but no sooner than `DRAIN_S` after the drain started and `HOOKS_S` after its last task.
-DRAIN_S = 10.0
+# A draining runner finishes its tasks, waits for their background threads, runs the user's stop hooks and exits. If the
+# hooks hang, it is killed `BACKGROUND_S + HOOKS_S` after its last task.
 HOOKS_S = 2.0  # at shutdown, stop hooks also get this long after the grace period
 UNTRIED_S = 2.0  # a runner that exits this soon after it was ready, without a task, has failed to start
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
@@ -235,6 +235,7 @@ class OwnerThread:
         supervisor, scheduler = self.supervisor, self.scheduler
         self._next_tick_s = now + (IDLE_TICK_S if scheduler.is_idle else TICK_S)
         supervisor.ensure_fork_server(now)
+        self.commands.tick(now)
         if self.on_tick is not None:
             self.on_tick(now)
         for runner in supervisor.runners.values():
@@ -242,10 +243,9 @@ class OwnerThread:
                 scheduler.inspect_running(runner.number, runner.running(), now)
             if runner.drain_started_at_s is None:
                 continue
-            unfinished_tasks = scheduler.numbers(runner.number)  # the IDs of the tasks that this runner holds
-            if unfinished_tasks:
+            if len(scheduler.numbers(runner.number)) > len(self._outcomes.held_back(runner.number)):
                 runner.last_busy_at_s = now
-            elif now > max(runner.drain_started_at_s + DRAIN_S, runner.last_busy_at_s + HOOKS_S):  # its stop hooks hang
+            elif now > max(runner.drain_started_at_s, runner.last_busy_at_s) + BACKGROUND_S + HOOKS_S:
                 why = "the worker did not exit after draining"
                 runner.kill(KillReason(number=None, status=Status.LOST, why=why))
         # A caller that sets `on_capacity` offers only as many tasks as can start, and queues the rest itself. Give it

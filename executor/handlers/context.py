@@ -29,6 +29,10 @@ class Context:
         metadata: The value of `NewTask.metadata`, for libraries such as `quorate.celery`.
         report: Function that receives the values passed to `progress`.
         is_cancelled: Function that provides the value of `cancelled`.
+        is_stopping: Function that provides the value of `stopping`.
+        tenant: The `tenant` option of the submit, or an empty string.
+        priority: The priority with which the task was queued.
+        is_last_attempt: Whether the retry policy allows no further attempt.
 
     Attributes:
         key: The task's unique ID.
@@ -37,19 +41,27 @@ class Context:
         kind: The `kind` option of the submit.
         lost_attempts: Number of earlier attempts that ended without an outcome.
         metadata: The value of `NewTask.metadata`.
+        tenant: The `tenant` option of the submit, or an empty string. Subtasks do not inherit it.
+        priority: `"high"`, `"normal"` or `"low"`. It is `"high"` for a delayed task with `when_due="run"`.
+        is_last_attempt: Whether the task fails permanently if this run raises an exception that has no rule of its own
+            in the retry policy.
     """
 
     __slots__ = (
         "_io_s",
         "_is_cancelled",
+        "_is_stopping",
         "_report",
         "_trace",
         "attempt",
         "handler",
+        "is_last_attempt",
         "key",
         "kind",
         "lost_attempts",
         "metadata",
+        "priority",
+        "tenant",
     )
 
     def __init__(
@@ -64,6 +76,10 @@ class Context:
         metadata: bytes = b"",
         report: Callable[[float, float | None, str], None] = lambda done, total, note: None,
         is_cancelled: Callable[[], bool] = lambda: False,
+        is_stopping: Callable[[], bool] = lambda: False,
+        tenant: str = "",
+        priority: str = "normal",
+        is_last_attempt: bool = False,
     ) -> None:
         self.key = key
         self.attempt = attempt
@@ -71,6 +87,10 @@ class Context:
         self.kind = kind
         self.lost_attempts = lost_attempts
         self.metadata = metadata
+        self.tenant = tenant
+        self.priority = priority
+        self.is_last_attempt = is_last_attempt
+        self._is_stopping = is_stopping
         self._trace = trace
         self._report = report
         self._is_cancelled = is_cancelled
@@ -101,8 +121,16 @@ class Context:
 
     @property
     def cancelled(self) -> bool:
-        """Whether the task has been cancelled or has timed out. Poll this in code that exceptions cannot interrupt."""
+        """Whether a cancellation, a timeout or a shutdown has interrupted the run.
+
+        Poll this in code that exceptions cannot interrupt, such as a thread that the handler has started.
+        """
         return self._is_cancelled()
+
+    @property
+    def stopping(self) -> bool:
+        """Whether a shutdown has started, which will interrupt this run unless it finishes soon."""
+        return self._is_stopping()
 
     @property
     def trace(self) -> str:

@@ -1,22 +1,26 @@
-"""Hooks that run in a worker process: after it loads its modules, when it starts or stops, and after a failed run."""
+"""Hooks that run in a worker process: when it loads its modules, starts or stops, around runs, and after failures."""
 
 from __future__ import annotations
 
 import inspect
 import os
 from collections.abc import Callable, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from typing import Any, TypeVar
 
 from quorate.executor.errors import HandlerError
+from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.failure import Failure
 from quorate.executor.handlers.registry import qualified_name
 
 H = TypeVar("H", bound=Callable[[], Any])
 F = TypeVar("F", bound=Callable[[Failure], Any])
+A = TypeVar("A", bound=Callable[[Context], Any])
 
 CHECK_VARIABLE = "QUORATE_IS_CHECKING"  # set for the workers of `quorate node --check`
 
 _after_modules: dict[str, Callable[[], Any]] = {}
+_around: dict[str, Callable[[Context], Any]] = {}
 _failure: dict[str, Callable[[Failure], Any]] = {}
 _start: dict[str, Callable[[], Any]] = {}
 _stop: dict[str, Callable[[], Any]] = {}
@@ -78,6 +82,43 @@ def on_worker_stop(function: H, /) -> H:
     return function
 
 
+def around_task(function: A, /) -> A:
+    """Register a context manager that is entered around every run of every handler and check.
+
+    ```python
+    @around_task
+    def close_session(context):
+        try:
+            yield
+        finally:
+            Session.remove()
+    ```
+
+    The hook runs in the handler's thread or coroutine, and the first one declared is the outermost. An exception from
+    a hook fails the run. A hook cannot suppress the handler's exception. An asynchronous hook applies only to
+    `async def` handlers.
+
+    Args:
+        function: A function that takes the run's `Context`, and either yields once or returns a context manager. For a
+            batch, it receives the context of the first task.
+
+    Returns:
+        The function, unchanged.
+
+    Raises:
+        HandlerError: `function` is not callable, or is a coroutine function without `yield`.
+    """
+    if inspect.iscoroutinefunction(function):
+        raise HandlerError(f"@around_task: {qualified_name(function)} has no yield; add one where the handler runs")
+    hook: Any = function
+    if inspect.isgeneratorfunction(function):
+        hook = contextmanager(function)
+    elif inspect.isasyncgenfunction(function):
+        hook = asynccontextmanager(function)
+    _add(_around, "around_task", hook)
+    return function
+
+
 def on_failure(function: F, /) -> F:
     """Register a function that is called after each failed run, for example to notify an error tracker.
 
@@ -104,6 +145,11 @@ def on_failure(function: F, /) -> F:
 def load_hooks() -> Sequence[Callable[[], Any]]:
     """Return the `on_modules_loaded` hooks in order of declaration."""
     return tuple(_after_modules.values())
+
+
+def around_hooks() -> Sequence[Callable[[Context], Any]]:
+    """Return the `around_task` hooks in order of declaration. Each returns a context manager."""
+    return tuple(_around.values())
 
 
 def failure_hooks() -> Sequence[Callable[[Failure], Any]]:

@@ -25,10 +25,18 @@ from typing import Any, Self, assert_never
 import grpc
 
 from quorate.executor.engine.executor import Executor
+from quorate.executor.engine.owner_commands import cleanup_s
 from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadError
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc import workers_pb2_grpc
-from quorate.executor.rpc.worker_session import HoldLease, InterruptTasks, ReturnTasks, RunTasks, WorkerSession
+from quorate.executor.rpc.worker_session import (
+    AnnounceShutdown,
+    HoldLease,
+    InterruptTasks,
+    ReturnTasks,
+    RunTasks,
+    WorkerSession,
+)
 from quorate.executor.running.remote_workers.access import Access
 from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE
 from quorate.executor.running.remote_workers.wire import MESSAGE_BYTES_MAX
@@ -144,16 +152,30 @@ class RemoteWorker:
         """Shut down gracefully. The worker accepts no more tasks, and the node reassigns those that do not finish.
 
         Args:
-            grace_s: Seconds that running tasks get to finish and be reported.
+            grace_s: Seconds that running tasks get to finish and be reported. They are interrupted in time to clean up,
+                as by `Executor.stop`.
         """
+        ends_s = time.monotonic() + grace_s
         self._stopping.set()
         with self._changed:
             self._session.leave()
             self._changed.notify_all()
-        if self._thread.ident is not None and not self._stopped.wait(grace_s):
+        self._announce_shutdown(interrupt=False)
+        is_connected = self._thread.ident is not None
+        if is_connected:
+            self._stopped.wait(grace_s - cleanup_s(grace_s))
+        self._announce_shutdown(interrupt=True)
+        if is_connected and not self._stopped.wait(max(0.0, ends_s - time.monotonic())):
             self._cancel_stream()
             self._stopped.wait(1.0)
-        self._executor.stop(0.0)
+        self._executor.stop(max(0.0, ends_s - time.monotonic()))
+
+    def _announce_shutdown(self, *, interrupt: bool) -> None:
+        with self._changed:
+            seqs = self._session.unfinished_seqs
+        if seqs:
+            with contextlib.suppress(ExecutorStopped):
+                self._executor.announce_shutdown(seqs, interrupt=interrupt)
 
     def wait(self, timeout_s: float | None = None) -> bool:
         """Block until the worker has stopped.
@@ -271,6 +293,8 @@ class RemoteWorker:
                     self._executor.check(checks)
             case InterruptTasks(seqs=seqs):
                 self._executor.return_or_interrupt(seqs, kill_after_s=KILL_AFTER_S)
+            case AnnounceShutdown(seqs=seqs, interrupt=interrupt):
+                self._executor.announce_shutdown(seqs, interrupt=interrupt)
             case ReturnTasks(seqs=seqs):
                 self._executor.return_queued(seqs)
             case HoldLease(lease=lease, until_s=until_s):

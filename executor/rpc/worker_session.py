@@ -23,7 +23,7 @@ from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc.unacknowledged import UnacknowledgedResults
 from quorate.executor.running.remote_workers.wire import PROTOCOL, end_message, handler_terms
 from quorate.executor.values.encoding.time_zones import join_zones
-from quorate.executor.values.task import Outcome, Progress, Task
+from quorate.executor.values.task import Level, Outcome, Progress, Task
 
 BEAT_EVERY_S = 1.0
 MESSAGE_RESULTS_MAX = 1_000  # results per message
@@ -47,6 +47,14 @@ class InterruptTasks:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class AnnounceShutdown:
+    """Notify these tasks that the node is shutting down, and interrupt them if `interrupt` is set."""
+
+    seqs: list[int]
+    interrupt: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ReturnTasks:
     """Return those of these tasks that have not started."""
 
@@ -61,7 +69,7 @@ class HoldLease:
     until_s: float
 
 
-WorkerInstruction = RunTasks | InterruptTasks | ReturnTasks | HoldLease
+WorkerInstruction = RunTasks | InterruptTasks | AnnounceShutdown | ReturnTasks | HoldLease
 
 
 class WorkerSession:
@@ -119,6 +127,8 @@ class WorkerSession:
                 if not message.welcome.is_resumed:
                     return self._start_session(message.welcome.session)
                 self._to_resend = self._results.messages()
+            case "cancel" if message.cancel.is_shutdown:
+                return AnnounceShutdown(seqs=self._seqs_of(message.cancel.numbers), interrupt=True)
             case "cancel":
                 return InterruptTasks(seqs=self._seqs_of(message.cancel.numbers))
             case "recall":
@@ -137,11 +147,13 @@ class WorkerSession:
             case "drain":
                 self._is_draining = True
                 self._next_beat_s = 0.0  # send a heartbeat now, because its reply acknowledges the results
+                if message.drain.is_shutdown:
+                    return AnnounceShutdown(seqs=self.unfinished_seqs, interrupt=False)
         return None
 
     def _start_session(self, session: str) -> InterruptTasks:
         """Start a new session and interrupt all tasks of the old one, which the node has forgotten."""
-        dropped = list(self._number_by_seq)
+        dropped = self.unfinished_seqs
         self._results.begin(session)
         for collection in (
             self._number_by_seq,
@@ -179,6 +191,9 @@ class WorkerSession:
                 trace=run.trace,
                 metadata=run.metadata,
                 setbacks=run.setbacks if run.HasField("setbacks") else None,
+                level=min(run.level, Level.LOW) if run.HasField("level") else Level.NORMAL,
+                tenant=run.tenant,
+                failures=run.failures if run.HasField("failures") else None,
             )
             (checks if run.is_question else tasks).append(task)  # a "question" asks for the task's check
         return RunTasks(tasks=tasks, checks=checks)
@@ -196,6 +211,10 @@ class WorkerSession:
         return self._is_draining and not self._unsent_results and self._results.is_empty
 
     # Tasks.
+
+    @property
+    def unfinished_seqs(self) -> list[int]:
+        return list(self._number_by_seq)
 
     def ended(self, outcomes: Iterable[Outcome]) -> None:
         """Queue the results of finished tasks for sending."""

@@ -158,7 +158,7 @@ class RunTasks(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[TaskRun, _Mapping]]] = ...) -> None: ...
 
 class TaskRun(_message.Message):
-    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones", "metadata", "setbacks")
+    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones", "metadata", "setbacks", "tenant", "level", "failures")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -174,6 +174,9 @@ class TaskRun(_message.Message):
     ZONES_FIELD_NUMBER: _ClassVar[int]
     METADATA_FIELD_NUMBER: _ClassVar[int]
     SETBACKS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    LEVEL_FIELD_NUMBER: _ClassVar[int]
+    FAILURES_FIELD_NUMBER: _ClassVar[int]
     number: int
     key: int
     attempt: int
@@ -189,13 +192,18 @@ class TaskRun(_message.Message):
     zones: bytes
     metadata: bytes
     setbacks: int
-    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ..., setbacks: _Optional[int] = ...) -> None: ...
+    tenant: str
+    level: int
+    failures: int
+    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ..., setbacks: _Optional[int] = ..., tenant: _Optional[str] = ..., level: _Optional[int] = ..., failures: _Optional[int] = ...) -> None: ...
 
 class TaskNumbers(_message.Message):
-    __slots__ = ("numbers",)
+    __slots__ = ("numbers", "is_shutdown")
     NUMBERS_FIELD_NUMBER: _ClassVar[int]
+    IS_SHUTDOWN_FIELD_NUMBER: _ClassVar[int]
     numbers: _containers.RepeatedScalarFieldContainer[int]
-    def __init__(self, numbers: _Optional[_Iterable[int]] = ...) -> None: ...
+    is_shutdown: bool
+    def __init__(self, numbers: _Optional[_Iterable[int]] = ..., is_shutdown: _Optional[bool] = ...) -> None: ...
 
 class TasksEnded(_message.Message):
     __slots__ = ("serial", "tasks")
@@ -290,5 +298,7 @@ class NodeBeat(_message.Message):
     def __init__(self, number: _Optional[int] = ..., lease: _Optional[int] = ..., lease_left_s: _Optional[float] = ...) -> None: ...
 
 class Drain(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("is_shutdown",)
+    IS_SHUTDOWN_FIELD_NUMBER: _ClassVar[int]
+    is_shutdown: bool
+    def __init__(self, is_shutdown: _Optional[bool] = ...) -> None: ...

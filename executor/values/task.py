@@ -103,7 +103,8 @@ class Level(IntEnum):
 class Status(StrEnum):
     """How a run ended in the executor.
 
-    For a task with a lease, the handler has completely stopped by the time its status is reported.
+    The handler has completely stopped by the time its status is reported. The only exception is a task without a
+    lease in a remote worker that does not answer.
 
     Attributes:
         DONE: The handler returned.
@@ -111,8 +112,8 @@ class Status(StrEnum):
         TIMED_OUT: The run exceeded its time limit.
         CANCELLED: The task was cancelled, before or during the run.
         DIED: The runner exited during the run. This uses an attempt.
-        LOST: The runner exited before it reported the outcome, or for a reason unrelated to this task. The task may
-            have run. This does not use an attempt.
+        LOST: A shutdown interrupted the run, or the runner exited before it reported the outcome or for a reason
+            unrelated to this task. The task may have run. This does not use an attempt.
         RETURNED: The task never started, because it was withdrawn, its lease ended or the executor stopped.
         EXPIRED: The task never started, because its expiry time had passed.
         UNKNOWN_HANDLER: The task never started, because its handler is not loaded.
@@ -149,6 +150,9 @@ class Task(NamedTuple):
         metadata: Opaque bytes from the submitter, which the handler sees as `context.metadata`.
         setbacks: Number of earlier attempts whose worker died or whose whole batch failed. The executor keeps such a
             task apart from others. By default, every earlier attempt that was not `answered` counts.
+        tenant: The task's tenant, which the handler sees as `context.tenant`.
+        failures: Number of earlier attempts that count against the retry policy's own `max_attempts`. Defaults to
+            `answered`.
     """
 
     seq: int
@@ -165,6 +169,8 @@ class Task(NamedTuple):
     trace: str = ""
     metadata: bytes = b""
     setbacks: int | None = None
+    tenant: str = ""
+    failures: int | None = None
 
 
 class Sample(NamedTuple):

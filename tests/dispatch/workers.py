@@ -174,7 +174,7 @@ class Worker(Runner):
         if found := [number for call in self._waiting for number in numbers if call.pop(number, None)]:
             self._report(TasksRecalled(numbers=found))
 
-    def cancel(self, number: int) -> None:
+    def cancel(self, number: int, *, is_shutdown: bool = False) -> None:
         """Interrupt a call once all of its tasks are cancelled."""
         self._cancelled.add(number)
         for call, _ in self._calls:
@@ -187,6 +187,8 @@ class Worker(Runner):
         self._world.after(0.0, self._start_calls, self)
 
     def hold(self, lease: int, until_s: float) -> None: ...
+
+    def announce_shutdown(self, numbers: Sequence[int], exit_by_s: float) -> None: ...
 
     def lose_node(self) -> None:
         self._waiting.clear()

@@ -24,7 +24,7 @@ from quorate.cluster.celery.publishing.submits import Application, submit_retry
 from quorate.cluster.celery.running.request import Request, running
 from quorate.cluster.celery.running.retry_rules import Backoff, backoff_s
 from quorate.cluster.celery.signaling import signals
-from quorate.executor import RetryLater, TaskCancelled, TimeLimitExceeded
+from quorate.executor import RetryLater, ShutdownInterrupt, TaskCancelled, TimeLimitExceeded
 from quorate.executor.internal_api import running_to_end
 
 _log = logging.getLogger("celery.app.trace")
@@ -199,7 +199,7 @@ def _state_after(error: BaseException | None) -> str:
     match error:
         case None:
             return states.SUCCESS
-        case RetryLater():
+        case RetryLater() | ShutdownInterrupt():
             return states.RETRY
         case Ignore():
             return states.IGNORED

@@ -25,7 +25,13 @@ from quorate.cluster.node.lifecycle.live_task import Disposal, Record, Terms
 from quorate.cluster.node.lifecycle.suspects import NO_INTERRUPTION, Evidence, LedgerReads
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.node.retries.retry_record import NO_SUSPICION, ordinary_failures_of, setbacks_of, suspicion_of
+from quorate.cluster.node.retries.retry_record import (
+    NO_SUSPICION,
+    failures_of,
+    ordinary_failures_of,
+    setbacks_of,
+    suspicion_of,
+)
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import (
     CLAIMED,
@@ -47,6 +53,7 @@ from quorate.consensus import Claim, Outcome
 from quorate.executor import Guarantee, HandlerError, Level, Task
 
 LEVELS = dict(zip(QUEUES, map(int, Level), strict=True))  # the executor's level for each priority name
+DEFAULT_RULE = ""  # the name under which failures without a retry rule of their own are counted
 PURGED = Disposal(Outcome.CANCELLED)
 _new = tuple.__new__  # builds a named tuple faster than its constructor
 _HANDLER_AND_TENANT = attrgetter("origin.queue.handler", "origin.queue.tenant")
@@ -141,7 +148,7 @@ class RecordClassifier:
             interruption = NO_INTERRUPTION
             if evidence is not None and claim is not None and claim.after == envelope.after:  # a claim on this record
                 interruption = evidence.interruption(claim, suspicion)
-            task = _task(key, envelope, origin.queue.priority, records.stored_s)
+            task = _task(key, envelope, origin, records.stored_s)
             needs_claim, retry_of = disposal is None and not may_skip_claim, retried_keys_of(options)
             # A record that cannot run may be stale, and must then not dead-letter a task whose retry is pending.
             needs_claim |= disposal is not None and disposal.outcome is Outcome.DEAD
@@ -156,7 +163,7 @@ def _similarity(batch: tuple[RawRecords, object]) -> tuple[str, str, bool]:
     return records.origin.queue.handler, records.origin.queue.priority, records.must_claim
 
 
-def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
+def _task(key: int, envelope: Envelope, origin: RecordOrigin, stored_s: float) -> Task:
     options, is_retry = envelope.options, envelope.after > 0
     return _new(
         Task,
@@ -167,7 +174,7 @@ def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
             envelope.handler,
             envelope.arguments,
             envelope.kind,
-            LEVELS[priority],
+            LEVELS[origin.queue.priority],
             0,  # lease
             expiry_of(options),
             stored_s,
@@ -175,6 +182,8 @@ def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
             trace_of(options),
             metadata_of(options),
             setbacks_of(options) if is_retry else 0,
+            origin.queue.tenant,
+            failures_of(envelope).get(DEFAULT_RULE, 0) if is_retry else 0,
         ),
     )
 
@@ -204,6 +213,8 @@ def _plain_records(
         repeat(""),  # trace
         repeat(b""),  # metadata
         zeros,  # setbacks
+        chain.from_iterable(map(repeat, [origin.queue.tenant for origin in origins], sizes)),
+        zeros,  # failures
     )
     record_columns: tuple[Iterable[Any], ...] = (
         map(_new, repeat(Task), zip(*task_columns, strict=False)),

@@ -55,6 +55,7 @@ class RemoteRunner(Runner):
     """
 
     form = Form.THREADS  # runs many tasks concurrently, and cannot kill one
+    can_be_killed = False
 
     def __init__(
         self,
@@ -72,6 +73,7 @@ class RemoteRunner(Runner):
         self.received: list[Message] = []
         self.is_ready = True
         self.is_leaving = False
+        self._is_node_stopping = False
         self._handlers = {handler.name: handler for handler in handlers}
         # A handler's check is sent like a task, and has its own timeout.
         for check in [handler.check_handler() for handler in handlers]:
@@ -103,9 +105,13 @@ class RemoteRunner(Runner):
         heartbeat_arrived_s = time.time() - (time.monotonic() - arrived_s)
         self._put(partial(run_message, first, tasks, limits_s, heartbeat_arrived_s))
 
-    def cancel(self, number: int) -> None:
+    def cancel(self, number: int, *, is_shutdown: bool = False) -> None:
         self._cancelled.add(number)
-        self._put(lambda: pb.ToWorker(cancel=pb.TaskNumbers(numbers=[number])))
+        self._put(lambda: pb.ToWorker(cancel=pb.TaskNumbers(numbers=[number], is_shutdown=is_shutdown)))
+
+    def announce_shutdown(self, numbers: Sequence[int], exit_by_s: float) -> None:
+        """Add the announcement to the drain request that follows."""
+        self._is_node_stopping = True
 
     def recall(self, numbers: Sequence[int]) -> None:
         """Ask the worker to give back those of these tasks that have not started."""
@@ -116,7 +122,7 @@ class RemoteRunner(Runner):
         """Ask the worker to finish its tasks and disconnect. If it reconnects afterward, it is a new runner."""
         if self.drain_started_at_s is None:
             self.drain_started_at_s = now
-            self._put(lambda: pb.ToWorker(drain=pb.Drain()))
+            self._send_drain()
 
     def hold(self, lease: int, until_s: float) -> None:
         """Set or renew the lease. A new lease is sent immediately, and a renewal with the next heartbeat reply."""
@@ -210,7 +216,7 @@ class RemoteRunner(Runner):
         if cancelled:
             self._put(lambda: pb.ToWorker(cancel=pb.TaskNumbers(numbers=sorted(cancelled))))
         if self.drain_started_at_s is not None:
-            self._put(lambda: pb.ToWorker(drain=pb.Drain()))
+            self._send_drain()
 
     def stream_ended(self, stream: WorkerStream, now: float) -> None:
         """Record a disconnection, unless the stream has already been replaced."""
@@ -257,6 +263,9 @@ class RemoteRunner(Runner):
         self._send_lease()
 
     # Internals.
+
+    def _send_drain(self) -> None:
+        self._put(lambda: pb.ToWorker(drain=pb.Drain(is_shutdown=self._is_node_stopping)))
 
     def _send_lease(self) -> None:
         """Send the lease's remaining time, measured from the arrival of the worker's last heartbeat.

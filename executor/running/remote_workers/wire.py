@@ -34,7 +34,7 @@ from quorate.executor.running.ipc.frames import Message
 from quorate.executor.running.runners.messages import ResultRow
 from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX, encode_lost, encode_value
 from quorate.executor.values.encoding.time_zones import join_zones, split_zones
-from quorate.executor.values.task import Outcome, Status, Task
+from quorate.executor.values.task import Level, Outcome, Status, Task
 
 PROTOCOL = 1
 # Enough for several results of the maximum size. Workers split their messages well below this limit.
@@ -210,6 +210,12 @@ def run_message(
             run.answered = task.answered
         if task.attempt > 1 and task.setbacks is not None:
             run.setbacks = task.setbacks
+        if task.attempt > 1 and task.failures is not None:
+            run.failures = task.failures
+        if task.tenant:
+            run.tenant = task.tenant
+        if task.level != Level.NORMAL:
+            run.level = task.level
         if task.trace:
             run.trace = task.trace
         checked_name = checked_handler(handler)

@@ -26,6 +26,7 @@ class Runner(ABC):
 
     form: Form  # how it runs tasks: one at a time, in threads or in an event loop
     pid = 0  # set once a local process has been forked
+    can_be_killed = True  # whether its exit proves that all code of its tasks has stopped
     channels: Sequence[Channel] = ()  # the sockets that the main loop reads and writes
 
     def __init__(self, number: int, name: str, source: Source, slots: int) -> None:
@@ -65,8 +66,12 @@ class Runner(ABC):
         """Send a batch of tasks, numbered from `first`."""
 
     @abstractmethod
-    def cancel(self, number: int) -> None:
-        """Ask the runner to interrupt a running task."""
+    def cancel(self, number: int, *, is_shutdown: bool = False) -> None:
+        """Ask the runner to interrupt a running task, because of a cancellation or a shutdown."""
+
+    @abstractmethod
+    def announce_shutdown(self, numbers: Sequence[int], exit_by_s: float) -> None:
+        """Notify these tasks of a shutdown. The runner must not delay its exit beyond the monotonic `exit_by_s`."""
 
     @abstractmethod
     def recall(self, numbers: Sequence[int]) -> None:

@@ -100,8 +100,11 @@ class RunnerProcess(Runner):
         self.data.put(["load", functions])
         self.loaded.update(name for name, _, _ in functions)
 
-    def cancel(self, number: int) -> None:
-        self._control(["cancel", number])
+    def cancel(self, number: int, *, is_shutdown: bool = False) -> None:
+        self._control(["interrupt" if is_shutdown else "cancel", number])
+
+    def announce_shutdown(self, numbers: Sequence[int], exit_by_s: float) -> None:
+        self._control(["stopping", numbers, exit_by_s])
 
     def recall(self, numbers: Sequence[int]) -> None:
         """Ask the process to give back those of these tasks that have not started."""

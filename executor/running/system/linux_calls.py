@@ -14,6 +14,7 @@ import signal
 
 PIDFD_OPEN = 434  # the system call number on every architecture
 CLOSE_ON_EXEC = 1
+SET_CHILD_SUBREAPER = 36  # an option of `prctl`
 
 
 def memory_file(name: str) -> int:
@@ -28,6 +29,11 @@ def pidfd_open(pid: int) -> int:
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _checked(_libc().syscall(PIDFD_OPEN, pid, 0))
+
+
+def adopt_orphans() -> None:
+    """Become the parent of each descendant whose own parent exits, if the kernel allows it."""
+    _libc().prctl(SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
 def kill_process(pid: int, descriptor: int) -> None:

@@ -32,7 +32,8 @@ from quorate.executor.running.worker_process.calls import (
 )
 from quorate.executor.running.worker_process.lazy_results import in_new_loop
 from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results, failed_call
-from quorate.executor.running.worker_process.traced_call import traced, traced_batch
+from quorate.executor.running.worker_process.task_context import context_of
+from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.task import Outcome, Status, Task
 
 TIMER_MIN_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
@@ -46,7 +47,9 @@ def run_here(task: Task) -> Outcome:
     try:
         call, context = _prepare(task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
-        value = result_bytes(call.handler, call_here(call, traced(call, task), call.timeout_s, args, kwargs))
+        value = result_bytes(
+            call.handler, call_here(call, _wrapped(call, [task], context), call.timeout_s, args, kwargs)
+        )
     except FAILURES as error:
         return _failed(call, task, error)
     return Outcome(task.seq, task.key, Status.DONE, value)
@@ -61,7 +64,7 @@ async def run_in_loop(task: Task) -> Outcome:
             return await asyncio.to_thread(run_here, task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
         value = result_bytes(
-            call.handler, await _await_with_timeout(call, traced(call, task), call.timeout_s, args, kwargs)
+            call.handler, await _await_with_timeout(call, _wrapped(call, [task], context), call.timeout_s, args, kwargs)
         )
     except FAILURES as error:
         return _failed(call, task, error)
@@ -72,8 +75,9 @@ def run_batch_here(tasks: Sequence[Task]) -> list[Outcome]:
     """Run tasks of a batch handler that is declared in this process in one call, and return their outcomes."""
     call, _ = _prepare(tasks[0])
     try:
-        items = [call.batch_item(task.arguments, _context(task)) for task in tasks]
-        return _batch_ended(call, tasks, call_here(call, traced_batch(call, tasks), call.timeout_s, [items], {}))
+        items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
+        function = _wrapped(call, tasks, items[0].context)
+        return _batch_ended(call, tasks, call_here(call, function, call.timeout_s, [items], {}))
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 
@@ -84,10 +88,9 @@ async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
     if not call.is_async:
         return await asyncio.to_thread(run_batch_here, tasks)
     try:
-        items = [call.batch_item(task.arguments, _context(task)) for task in tasks]
-        return _batch_ended(
-            call, tasks, await _await_with_timeout(call, traced_batch(call, tasks), call.timeout_s, [items], {})
-        )
+        items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
+        function = _wrapped(call, tasks, items[0].context)
+        return _batch_ended(call, tasks, await _await_with_timeout(call, function, call.timeout_s, [items], {}))
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 
@@ -115,20 +118,12 @@ def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException
 
 def _prepare(task: Task) -> tuple[HandlerCall, Context]:
     """Return the task's call and context. Raises `UnknownHandler`."""
-    return CallResolver(RunnableHandlers()).find(task.handler, task.kind), _context(task)
+    call = CallResolver(RunnableHandlers()).find(task.handler, task.kind)
+    return call, context_of(task, call.retry)
 
 
-def _context(task: Task) -> Context:
-    lost = max(0, task.attempt - 1 - task.answered)  # earlier attempts that never reported an outcome
-    return Context(
-        key=task.key,
-        attempt=task.attempt,
-        handler=task.handler,
-        kind=task.kind,
-        trace=task.trace,
-        lost_attempts=lost,
-        metadata=task.metadata,
-    )
+def _wrapped(call: HandlerCall, tasks: Sequence[Task], context: Context) -> Callable[..., Any]:
+    return wrapped(call, tasks, lambda: context)
 
 
 def _failed(call: HandlerCall | None, task: Task, error: BaseException) -> Outcome:
@@ -148,7 +143,7 @@ def call_here(
     if call.is_async:
         return _run_coroutine(_await_with_timeout(call, function, limit_s, args, kwargs))
     with _interrupted_after(limit_s, call):
-        return function(*args, **kwargs)
+        return copy_context().run(function, *args, **kwargs)
 
 
 def _run_coroutine(coroutine: Awaitable[Any]) -> Any:

@@ -23,11 +23,19 @@ from collections.abc import Callable, Mapping, Sequence
 from types import TracebackType
 from typing import Any
 
-from quorate.executor.errors import HandlerError, PayloadError, RetryLater, TaskCancelled, TimeLimitExceeded
+from quorate.executor.errors import (
+    HandlerError,
+    PayloadError,
+    RetryLater,
+    ShutdownInterrupt,
+    TaskCancelled,
+    TimeLimitExceeded,
+)
 from quorate.executor.handlers.call import Call
 from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.foreign import ForeignError
 from quorate.executor.handlers.guarantee import checked_handler
+from quorate.executor.handlers.hooks import around_hooks
 from quorate.executor.handlers.parameter_types import ParameterTypes
 from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.retries import MISFIT, class_names
@@ -58,7 +66,7 @@ _NO_RETRY = Fault(is_final=True)  # for a call that cannot be made
 _INTERNAL_MODULES = ("quorate.executor.running.worker_process.", "asyncio.")
 _NO_KWARGS: Mapping[str, Any] = {}
 
-Interrupt = type[TimeLimitExceeded] | type[TaskCancelled]  # an exception raised in a running task to stop it
+Interrupt = type[TimeLimitExceeded | TaskCancelled | ShutdownInterrupt]  # raised in a running task to stop it
 
 
 class InvalidCall(Exception):
@@ -87,7 +95,8 @@ class HandlerCall:
     Attributes:
         interrupt_foreign: Stops a foreign handler, in which no Python exception can be raised. It is `None` for
             a Python handler.
-        is_plain: Whether the handler is synchronous, takes no `context` argument and has no time limit.
+        around: The application's `around_task` hooks.
+        is_plain: Whether the handler is synchronous, and has no `context` argument, time limit or `around` hook.
         sampler: Decides which runs are measured.
         types: Converts arguments to the annotated types of their parameters.
     """
@@ -100,8 +109,10 @@ class HandlerCall:
         self.function = running_to_end(registered.function, is_async=self.is_async)
         self.timeout_s = registered.declaration.timeout_s
         self.time_limit = registered.time_limit
+        self.retry = registered.declaration.retry
         self.batch = registered.declaration.batch
-        self.is_plain = not (self.is_async or registered.wants_context or self.timeout_s is not None)
+        self.around = around_hooks()
+        self.is_plain = not (self.is_async or registered.wants_context or self.around or self.timeout_s is not None)
         self.sampler = TimingSampler()
         self.types = ParameterTypes(registered)
         self._context_index = _context_position(registered)
@@ -291,7 +302,7 @@ def describe_failure(
     """Return the status, message, traceback and fault of a task that raised `error`.
 
     The `Fault` holds the facts about the failure that the retry policy needs. `encoded` holds the task's arguments.
-    `why` is `TimeLimitExceeded` or `TaskCancelled` if the worker stopped the task, and otherwise `None`.
+    `why` is the interrupt with which the worker stopped the task, if any.
     """
     match error:
         case LeaseNotHeld():  # the task is handed back without having started
@@ -310,7 +321,7 @@ def describe_failure(
         limit = "timeout_s" if call is None else f"{call.time_limit.option} of {call.timeout_s}"
         text = f"handler {name!r} ran longer than its {limit}"
         return Status.TIMED_OUT, text, _trace(error), None
-    if why is TaskCancelled:
+    if why is not None:  # the node knows whether the cause was a shutdown
         return Status.CANCELLED, f"the task of handler {name!r} was cancelled", _trace(error), None
     hint = call.types.hint(error) if call is not None else ""
     return Status.FAILED, _error_text(_message(error) + hint), _trace(error), _fault(error)

@@ -18,6 +18,8 @@ from functools import cache
 from importlib.util import find_spec
 from typing import Any
 
+from quorate.executor.running.worker_process.task_threads import call_for
+
 DJANGO_DB = "django.db"
 
 _async_tasks: set[object] = set()  # a token for each async task that is running
@@ -90,4 +92,4 @@ def _close_in_shared_thread() -> None:
     queued = _queued.get(only_broken)
     if queued is None or queued.running() or queued.done():  # otherwise an equal job is still waiting
         with suppress(RuntimeError):  # the process is exiting
-            _queued[only_broken] = thread.submit(_close, only_broken=only_broken)
+            _queued[only_broken] = call_for(None, thread.submit, _close, only_broken=only_broken)

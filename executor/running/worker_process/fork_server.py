@@ -6,8 +6,8 @@ The node has threads, so it must not fork, and a fresh interpreter takes 50 to 1
 already imported the worker's modules, but no handlers, and forks a worker in a millisecond. It reports each child's
 exit status to the node. Workers do not depend on it, and the node starts a new one if it dies.
 
-Each worker leads a process group that is killed when the worker exits, so a handler's subprocesses do not outlive it
-unless they have their own session. The fork server also kills a worker whose task outlives its lease. This is a
+When a worker exits, its process group and its orphans (see `orphans.py`) are killed, so its subprocesses outlive it
+only if they have their own session. The fork server also kills a worker whose task outlives its lease. This is a
 fallback: the worker cannot enforce the lease while C code holds the GIL, and the node cannot while it is suspended.
 For the same reasons, it is the fork server that kills a worker whose memory exceeds the limit.
 
@@ -39,9 +39,10 @@ from quorate.executor.errors import FrameError
 from quorate.executor.running.ipc.descriptors import receive, send
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import WorkerSpec, read_request
-from quorate.executor.running.system.linux_calls import ProcessExitWatcher
+from quorate.executor.running.system.linux_calls import ProcessExitWatcher, adopt_orphans
 from quorate.executor.running.worker_process.main import main as run_worker
 from quorate.executor.running.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
+from quorate.executor.running.worker_process.orphans import kill_orphans, mark_worker, reap_orphans
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
 LEASE_CHECK_S = 0.25  # a lease counts as expired one second early, and this interval must be far shorter
@@ -89,6 +90,7 @@ class ForkServer:
                 elif not self._handle_request():
                     return
             self._kill_expired_leases()
+            reap_orphans(self._children)
             if self._memory_bytes_max:
                 self._kill_oversized()
             self._exits.poll()  # for systems without pidfds
@@ -215,6 +217,7 @@ class ForkServer:
         # Kill the subprocesses of its handlers. The worker is not reaped yet, so its pid cannot have been reused.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
+        kill_orphans(pid, self._children)
         return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
     def _run_child(self, spec: WorkerSpec, start_reader: int) -> NoReturn:
@@ -227,6 +230,7 @@ class ForkServer:
             for child in self._children.values():
                 child.close()
             gc.unfreeze()
+            mark_worker()
             is_reported = os.read(start_reader, 1)
             os.close(start_reader)
             if is_reported:
@@ -251,6 +255,7 @@ def main(arguments: list[str]) -> int:
     # thread.
     with contextlib.suppress(OSError):
         os.sched_setaffinity(0, os.sched_getaffinity(os.getppid()))
+    adopt_orphans()
     server = ForkServer(socket.socket(fileno=int(arguments[0])), run_worker)
     gc.collect()
     gc.freeze()  # keeps the garbage collector from copying shared pages

@@ -8,7 +8,8 @@ The worker shares two sockets and some memory with the node:
 
 Signals, output capture and the side thread are set up first, so that the process survives whatever user modules do on
 import. The worker then loads its handlers, runs the start hooks, and sends a *hello* message that lists the handlers.
-At shutdown, started tasks finish and are reported, and then the stop hooks run.
+Each run gets a copy of the context variables as they are at that point. At shutdown, started tasks finish and are
+reported, their background threads end, and then the stop hooks run.
 """
 
 from __future__ import annotations
@@ -23,7 +24,8 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
+from contextvars import Context, copy_context
 from types import FrameType
 from typing import Any
 
@@ -51,6 +53,7 @@ from quorate.executor.running.worker_process.saved_modules import SavedModules
 from quorate.executor.running.worker_process.services import WorkerServices
 from quorate.executor.running.worker_process.side_thread import SideThread
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
+from quorate.executor.running.worker_process.task_threads import TaskThreads
 from quorate.executor.values.task import Form
 
 LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
@@ -73,6 +76,8 @@ def main(spec: WorkerSpec) -> int:
     output.install()
     programs = TaskPrograms(output)
     programs.install()
+    threads = TaskThreads(spec.source.parts)
+    threads.install()
     task_log, failures = TaskLog(output), FailureReports(output)
     side_thread = SideThread(control, failures.report, output, programs)
     saved_modules = None if spec.modules_fd is None else SavedModules(spec.modules_fd)
@@ -89,6 +94,7 @@ def main(spec: WorkerSpec) -> int:
             leases=LeaseWatch(table),
             fork_guard=ForkGuard((data, control), on_fork=task_log.after_fork),
             programs=programs,
+            threads=threads,
         )
         form = _form(spec, services)
         # Async hooks run in the same event loop as the handlers. A threaded worker has none, so each gets a new loop.
@@ -110,6 +116,7 @@ def main(spec: WorkerSpec) -> int:
     # An `OSError` means that the node is gone. The side thread may end the process at any time from then on.
     with contextlib.suppress(OSError):
         form.serve()
+    services.await_background_threads()
     failures.finish()
     _run_stop_hooks(run_awaitable)
     atexit._run_exitfuncs()  # the caller ends the process with `os._exit`, which would skip them
@@ -126,14 +133,21 @@ def _form(spec: WorkerSpec, services: WorkerServices) -> ProcessForm | ThreadsFo
             return LoopForm(services, slots=spec.slots)
 
 
-def _run_start_hooks(hooks: Iterable[Callable[[], object]], wait_for: Callable[[Any], object]) -> None:
+def _run_start_hooks(hooks: Iterable[Callable[[], object]], wait_for: Callable[[Any], Any]) -> None:
     for hook in hooks:
         try:
             result = hook()
             if inspect.isawaitable(result):
-                wait_for(result)
+                for variable, value in wait_for(_variables_after(result)).items():
+                    variable.set(value)
         except BaseException as error:
             raise HandlerLoadError(f"start hook {qualified_name(hook)} failed: {reason(error)}") from error
+
+
+async def _variables_after(awaitable: Awaitable[object]) -> Context:
+    """Await a hook, and return its context variables, which asyncio keeps in a copy."""
+    await awaitable
+    return copy_context()
 
 
 def _run_stop_hooks(wait_for: Callable[[Any], object]) -> None:

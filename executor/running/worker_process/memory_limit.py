@@ -8,11 +8,11 @@ Polling counts only memory that is in use, but a worker can exceed the limit by 
 from __future__ import annotations
 
 import contextlib
-import os
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from quorate.executor.running.worker_process.process_tree import resident_bytes
+from quorate.executor.running.worker_process.orphans import orphans
+from quorate.executor.running.worker_process.process_tree import descendants, resident_bytes
 
 CHECK_S = 0.025  # interval between checks; a thread fills about 50 MB of new pages in this time
 SUBPROCESSES_S = 0.25  # interval between scans for subprocesses, which cost much more
@@ -20,21 +20,24 @@ OOM_SCORE_MAX = "1000"
 
 
 class MemoryWatch:
-    """Sums each worker's resident memory and that of the subprocesses in its process group."""
+    """Sums each worker's resident memory, its shared memory, and the memory of all its descendants."""
 
     def __init__(self) -> None:
         self._next_scan_s = 0.0
         self._previous_subprocesses: Collection[int] = ()  # the subprocesses that the last scan found
 
     def measure(self, workers: Collection[int], now: float) -> dict[int, int]:
-        """Return the bytes in use by worker pid. Subprocesses are included only every `SUBPROCESSES_S`."""
+        """Return the bytes in use by worker pid. Shared memory and subprocesses count only every `SUBPROCESSES_S`."""
         used = {pid: resident_bytes(pid) for pid in workers}
         if workers and now >= self._next_scan_s:
             self._next_scan_s = now + SUBPROCESSES_S
             worker_of = dict(_subprocesses(workers))
+            for pid in workers:
+                used[pid] += _field_bytes(f"/proc/{pid}/status", b"RssShmem:")
             # A new subprocess is skipped: between `vfork` and `exec`, it reports its parent's memory as its own.
             for pid in worker_of.keys() & self._previous_subprocesses:
-                used[worker_of[pid]] += _private_bytes(pid)
+                # Only private pages count, so that those inherited through `fork` do not count twice.
+                used[worker_of[pid]] += _field_bytes(f"/proc/{pid}/smaps_rollup", b"Private_Dirty:")
             self._previous_subprocesses = worker_of.keys()
         return used
 
@@ -46,18 +49,16 @@ def prefer_as_oom_victim(pid: int) -> None:
 
 
 def _subprocesses(workers: Collection[int]) -> Iterator[tuple[int, int]]:
-    """Yield `(pid, worker's pid)` for the other processes in the workers' process groups."""
-    with contextlib.suppress(OSError):
-        for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
-            with contextlib.suppress(OSError):
-                if (group := os.getpgid(pid)) != pid and group in workers:
-                    yield pid, group
+    """Yield `(pid, worker's pid)` for the workers' descendants, including those whose parent has exited."""
+    adopted = [(process.pid, worker) for process, worker in orphans(workers) if worker is not None]
+    yield from adopted
+    for root, worker in (*adopted, *zip(workers, workers, strict=True)):
+        yield from ((process.pid, worker) for process in descendants(root))
 
 
-def _private_bytes(pid: int) -> int:
-    """Return the memory that only this process uses, so that pages inherited through `fork` do not count twice."""
+def _field_bytes(path: str, name: bytes) -> int:
     try:
-        fields = Path(f"/proc/{pid}/smaps_rollup").read_bytes().split()
-        return int(fields[fields.index(b"Private_Dirty:") + 1]) * 1024
+        fields = Path(path).read_bytes().split()
+        return int(fields[fields.index(name) + 1]) * 1024
     except (OSError, ValueError):
         return 0

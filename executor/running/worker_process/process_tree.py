@@ -5,9 +5,10 @@ from __future__ import annotations
 import contextlib
 import mmap
 import os
+import signal
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import NamedTuple
 
@@ -49,17 +50,39 @@ def _has_runnable_thread(pid: int) -> bool:
     return False
 
 
-def descendants(pid: int) -> Iterator[Process]:
-    """Yield a process's descendants, parents first, except for those that have left this worker's session."""
+def descendants(pid: int, *, in_session: bool = False) -> Iterator[Process]:
+    """Yield a process's descendants, parents first. With `in_session`, skip those outside this process's session."""
     session, parents = os.getsid(0), [pid]
     while parents:
-        for child in filter(None, map(read_process, _children(parents.pop()))):
-            if child.session == session:
+        for child in filter(None, map(read_process, children(parents.pop()))):
+            if child.session == session or not in_session:
                 parents.append(child.pid)
                 yield child
 
 
-def _children(pid: int) -> Iterator[int]:
+def kill_trees(roots: Iterable[Process]) -> None:
+    """Kill processes and their descendants, except for those that have left this process's session.
+
+    Each is suspended before its children are listed, so that it cannot start another one that would be missed.
+    """
+    session, found = os.getsid(0), list(roots)
+    stopped: set[int] = set()
+    while found:
+        process = found.pop()
+        if process.session == session and process.pid not in stopped:
+            stopped.add(process.pid)
+            _send(process.pid, signal.SIGSTOP)
+            found += filter(None, map(read_process, children(process.pid)))
+    for pid in stopped:
+        _send(pid, signal.SIGKILL)
+
+
+def _send(pid: int, number: int) -> None:
+    with contextlib.suppress(OSError):
+        os.kill(pid, number)
+
+
+def children(pid: int) -> Iterator[int]:
     with contextlib.suppress(OSError):
         for thread in os.listdir(f"/proc/{pid}/task"):
             with contextlib.suppress(OSError):

@@ -6,13 +6,16 @@ A `row` is a task's index in the slot table. A *submitted function* is a plain f
 
 from __future__ import annotations
 
+import math
 import socket
+import sys
 import time
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterable, Iterator, Sequence
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.executor.running.ipc.frames import FrameReader, Message
+from quorate.executor.running.ipc.frames import BACKGROUND_S, FrameReader, Message
 from quorate.executor.running.ipc.receiving import receive_bytes
 from quorate.executor.running.ipc.slot_table import SlotTable
 from quorate.executor.running.worker_process.calls import CallResolver, HandlerCall, TaskExpired
@@ -22,8 +25,10 @@ from quorate.executor.running.worker_process.reporting.output import Output
 from quorate.executor.running.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.running.worker_process.side_thread import SideThread
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
+from quorate.executor.running.worker_process.task_threads import CURRENT_TASK, TaskThreads
 
 IMPORT_S = 60.0  # how long importing a submitted function may take before it counts toward the task's run time
+POLL_S = 0.02  # interval between checks whether threads have ended
 
 NumberedTasks = tuple[int, list[list[Any]]]  # number of the first task, and the fields of each
 
@@ -41,6 +46,7 @@ class WorkerServices:
         leases: Ends the process if a task outlives its lease.
         fork_guard: Detects that a handler has forked this process.
         programs: Kills the programs of an interrupted task.
+        threads: Knows the threads that each task has started.
     """
 
     data_socket: socket.socket
@@ -52,6 +58,8 @@ class WorkerServices:
     leases: LeaseWatch
     fork_guard: ForkGuard
     programs: TaskPrograms
+    threads: TaskThreads
+    _interrupted: dict[int, Sequence[Any]] = field(default_factory=dict)  # by `id`: tasks whose threads still run
 
     def receive(self) -> Iterator[NumberedTasks]:
         """Yield batches of tasks until the node closes the socket or `drain` is called."""
@@ -93,3 +101,41 @@ class WorkerServices:
                 raise TaskExpired(f"the task was skipped because it had not begun when it expired, {late_s:.3g} s ago")
         if lease:
             self.leases.enter(row, lease)
+
+    def has_stopped(self, task: Sequence[Any]) -> bool:
+        """Kill the programs of an interrupted task, and return whether its threads have ended too."""
+        has_threads = self.threads.has_any(task)  # first, because a thread can start another program
+        self.programs.kill(task)
+        if has_threads:
+            self._interrupted[id(task)] = task
+        else:
+            self._interrupted.pop(id(task), None)
+        return not has_threads
+
+    def abandon(self, task: Sequence[Any]) -> None:
+        """Kill the programs of a task that ignores its interrupt. Its threads do not delay the worker's exit."""
+        self._interrupted[id(task)] = task
+        self.programs.kill(task)
+
+    def await_stop(self, task: Sequence[Any], timeout_s: float = math.inf) -> bool:
+        """Block until `has_stopped` is true or the timeout expires, and return its last answer."""
+        until_s = time.monotonic() + timeout_s
+        while not (has_stopped := self.has_stopped(task)) and time.monotonic() < until_s:
+            time.sleep(POLL_S)
+        return has_stopped
+
+    def await_background_threads(self) -> None:
+        """Before the worker exits, wait for the threads that finished tasks have left, as Python does at its exit."""
+        until_s = time.monotonic() + BACKGROUND_S
+        while self.threads.delay_exit(self._interrupted.copy().values()):
+            if time.monotonic() >= min(until_s, self.side_thread.exit_by_s):
+                print("the worker exits although threads that its tasks started are still running", file=sys.stderr)
+                return
+            time.sleep(POLL_S)
+
+
+def variables_for(task: Sequence[Any]) -> Context:
+    """Return a copy of the caller's context variables, in which one run of the task takes place."""
+    variables = copy_context()
+    variables.run(CURRENT_TASK.set, task)
+    return variables

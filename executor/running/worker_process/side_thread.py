@@ -7,6 +7,7 @@ worker whose handlers hang still sends heartbeats, follows commands and can exit
 from __future__ import annotations
 
 import contextlib
+import math
 import os
 import select
 import socket
@@ -18,10 +19,11 @@ from collections import deque
 from collections.abc import Callable
 from typing import Protocol
 
-from quorate.executor.errors import TaskDied, TaskTimedOut
+from quorate.executor.errors import ShutdownInterrupt, TaskCancelled, TaskDied, TaskTimedOut
 from quorate.executor.handlers.failure import Failure
 from quorate.executor.running.ipc.frames import FrameReader, Message, encode_frame
 from quorate.executor.running.ipc.receiving import receive_bytes
+from quorate.executor.running.worker_process.calls import Interrupt
 from quorate.executor.running.worker_process.process_tree import TreeMeter, resident_bytes
 from quorate.executor.running.worker_process.reporting.output import Output
 from quorate.executor.running.worker_process.reporting.progress_reports import ProgressReports
@@ -49,7 +51,7 @@ class WorkerForm(Protocol):
     def abandoned(self) -> int: ...
 
     def recall(self, numbers: list[int]) -> list[int]: ...
-    def cancel(self, number: int) -> None: ...
+    def cancel(self, number: int, why: Interrupt) -> None: ...
     def resize(self, slots: int) -> None: ...
     def tick(self, now_s: float) -> None: ...
 
@@ -62,6 +64,8 @@ class SideThread:
 
     `failed` is called when the node reports that the process of a task has died. It must not block. The `output` of
     running tasks is sent with the heartbeats.
+
+    `stopping` holds the numbers of the tasks that a shutdown affects, and `exit_by_s` is the end of its grace period.
     """
 
     def __init__(
@@ -70,6 +74,8 @@ class SideThread:
         self._output, self._programs = output, programs
         self.reports = ProgressReports(self.wake, time.monotonic)
         self.probe_s = 0.0
+        self.stopping: set[int] = set()
+        self.exit_by_s = math.inf
         self._control, self._failed = control, failed
         self._wakeup = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._messages: deque[list[object]] = deque()
@@ -158,7 +164,12 @@ class SideThread:
             case ["recall", list(numbers)]:
                 self._messages.append(["recalled", form.recall(numbers)])
             case ["cancel", int(number)]:
-                form.cancel(number)
+                form.cancel(number, TaskCancelled)
+            case ["interrupt", int(number)]:
+                form.cancel(number, ShutdownInterrupt)
+            case ["stopping", list(numbers), float(exit_by_s)]:
+                self.stopping.update(numbers)
+                self.exit_by_s = min(self.exit_by_s, exit_by_s)
             case ["resize", int(slots)]:
                 form.resize(slots)
             case ["died", str(handler), int(key), int(attempt), bool(is_timed_out), str(why)]:

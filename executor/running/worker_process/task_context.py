@@ -3,12 +3,35 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from functools import partial
+from typing import TYPE_CHECKING, Any
 
 from quorate.executor.handlers.context import Context
+from quorate.executor.retries import Retry
 from quorate.executor.running.ipc.task_fields import TRACE
-from quorate.executor.running.worker_process.reporting.progress_reports import ProgressReports
+from quorate.executor.values.task import Level, Task
 from quorate.executor.values.traces import traceparent_here
+
+if TYPE_CHECKING:  # it needs Linux, and `quorate.testing` imports this module on any system
+    from quorate.executor.running.worker_process.side_thread import SideThread
+
+
+def context_of(task: Task, retry: Retry | None, **callbacks: Any) -> Context:
+    """Return the context of a run under the policy `retry`. `callbacks` are passed to `Context`."""
+    failures = task.answered if task.failures is None else task.failures
+    return Context(
+        key=task.key,
+        attempt=task.attempt,
+        handler=task.handler,
+        kind=task.kind,
+        trace=task.trace,
+        metadata=task.metadata,
+        lost_attempts=max(0, task.attempt - 1 - task.answered),
+        tenant=task.tenant,
+        priority=Level(max(task.level, Level.HIGH)).name.lower(),
+        is_last_attempt=retry is None or failures + 1 >= retry.max_attempts,
+        **callbacks,
+    )
 
 
 class TaskContext:
@@ -19,34 +42,38 @@ class TaskContext:
     Args:
         number: The number by which the node identifies this run.
         fields: The `Task` as a list.
-        reports: Receives the task's progress reports.
-        is_cancelled: Returns whether the task has been cancelled or has timed out.
+        retry: The handler's retry policy.
+        side_thread: Sends the task's progress reports, and knows of a shutdown.
+        is_cancelled: Returns whether the task has been interrupted.
     """
 
-    __slots__ = ("_context", "_number", "_reports", "fields", "is_cancelled")
+    __slots__ = ("_context", "_number", "_retry", "_side_thread", "fields", "is_cancelled")
 
     def __init__(
-        self, number: int, fields: list[Any], reports: ProgressReports, is_cancelled: Callable[[], bool]
+        self,
+        number: int,
+        fields: list[Any],
+        retry: Retry | None,
+        side_thread: SideThread,
+        is_cancelled: Callable[[], bool],
     ) -> None:
         self._number = number
         self.fields = fields
-        self._reports = reports
+        self._retry = retry
+        self._side_thread = side_thread
         self.is_cancelled = is_cancelled
         self._context: Context | None = None
 
     def make(self) -> Context:
-        _, key, attempt, handler, _, kind, *_, answered, trace, metadata, _ = self.fields
-        self._context = Context(
-            key=key,
-            attempt=attempt,
-            handler=handler,
-            kind=kind,
-            trace=trace,
-            metadata=metadata,
-            lost_attempts=max(0, attempt - 1 - answered),  # `answered` counts the attempts that reported a failure
-            report=lambda done, total, note: self._reports.add(self._number, done, total, note),
-            is_cancelled=self.is_cancelled,
-        )
+        """Return the context, which is created on the first call."""
+        if self._context is None:
+            self._context = context_of(
+                Task._make(self.fields),
+                self._retry,
+                report=partial(self._side_thread.reports.add, self._number),
+                is_cancelled=self.is_cancelled,
+                is_stopping=partial(self._side_thread.stopping.__contains__, self._number),
+            )
         return self._context
 
     @property
@@ -56,7 +83,7 @@ class TaskContext:
 
     def progress(self, done: float, total: float | None, note: str) -> None:
         """Report progress, as `Context.progress` does."""
-        (self._context or self.make()).progress(done, total, note)
+        self.make().progress(done, total, note)
 
     @property
     def io_s(self) -> float:
@@ -66,4 +93,4 @@ class TaskContext:
     def end(self) -> None:
         """Discard the pending progress report, because the task has ended."""
         if self._context is not None:
-            self._reports.forget(self._number)
+            self._side_thread.reports.forget(self._number)

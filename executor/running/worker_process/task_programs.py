@@ -1,4 +1,4 @@
-"""Records which task has started each program, and kills a task's programs if it times out or is cancelled.
+"""Records which task has started each program, and kills a task's programs if it is interrupted.
 
 The kernel cannot tell which thread or coroutine a program belongs to, so `subprocess.Popen` is wrapped to record it.
 That also covers `subprocess.run` and asyncio's subprocesses. A program with a session of its own is left alone, and so
@@ -7,16 +7,14 @@ is one that a start hook has started.
 
 from __future__ import annotations
 
-import contextlib
 import functools
-import os
-import signal
 import subprocess
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from quorate.executor.running.worker_process.process_tree import Process, descendants, read_process
+from quorate.executor.running.worker_process.process_tree import Process, descendants, kill_trees, read_process
 from quorate.executor.running.worker_process.reporting.output import Output
+from quorate.executor.running.worker_process.task_threads import CURRENT_TASK
 
 PRUNE_AT_MIN = 64
 
@@ -25,7 +23,7 @@ class TaskPrograms:
     """The programs of a worker's tasks. A task is identified by its list of fields. Any thread can use this."""
 
     def __init__(self, output: Output) -> None:
-        self._output = output  # knows the task of the current thread or coroutine
+        self._output = output  # in a process with one task, knows that task in every thread and greenlet
         self._owners: dict[int, tuple[Process, Sequence[Any]]] = {}  # by process ID
         self._prune_at = PRUNE_AT_MIN
 
@@ -39,14 +37,15 @@ class TaskPrograms:
                 start(program, *args, **kwargs)
             finally:  # also if an interrupt arrives just after the fork
                 capture, pid = self._output.current, getattr(program, "pid", None)
-                if capture is not None and pid and (process := read_process(pid)):
-                    self._record([process], capture.task)
+                task = CURRENT_TASK.get() or (capture and capture.task)
+                if task and pid and (process := read_process(pid)):
+                    self._record([process], task)
 
         @functools.wraps(send_signal)
         def recording_signal(program: subprocess.Popen[Any], sig: int) -> None:
             # After an interrupt, `subprocess.run` kills only the shell. Its children could then no longer be found.
             if owner := self._owners.get(program.pid):
-                self._record(descendants(program.pid), owner[1])
+                self._record(descendants(program.pid, in_session=True), owner[1])
             send_signal(program, sig)
 
         subprocess.Popen.__init__ = recording_start  # type: ignore[method-assign,assignment]
@@ -59,11 +58,7 @@ class TaskPrograms:
 
     def kill(self, task: Sequence[Any]) -> None:
         """Kill the task's programs and their descendants."""
-        own = [process for process, owner in self._owners.copy().values() if owner is task and _is_alive(process)]
-        in_session = [process for process in own if process.session == os.getsid(0)]
-        for process in [*in_session, *(each for parent in in_session for each in descendants(parent.pid))]:
-            with contextlib.suppress(OSError):
-                os.kill(process.pid, signal.SIGKILL)
+        kill_trees(process for process, owner in self._owners.copy().values() if owner is task and _is_alive(process))
 
     def _record(self, processes: Iterable[Process], task: Sequence[Any]) -> None:
         for process in processes:

@@ -48,9 +48,9 @@ RUNNERS = {
     runner.name: runner
     for runner in (
         Runner(name="process", start=local(python("sync_handlers", Form.PROCESS)), excused={"late_answer": KILLED}),
-        Runner(name="thread", start=local(python("sync_handlers", Form.THREADS))),
-        Runner(name="asyncio", start=local(python("async_handlers", Form.LOOP))),
-        Runner(name="JVM", start=local(java_source)),
+        Runner(name="thread", start=local(python("sync_handlers", Form.THREADS)), excused={"late_answer": KILLED}),
+        Runner(name="asyncio", start=local(python("async_handlers", Form.LOOP)), excused={"late_answer": KILLED}),
+        Runner(name="JVM", start=local(java_source), excused={"late_answer": KILLED}),
         Runner(
             name="C",
             start=local(c_source),

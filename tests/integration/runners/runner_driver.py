@@ -27,7 +27,7 @@ _START = (
     "from quorate.executor.handlers.source import of_modules; "
     "from quorate.executor.values.task import LogForm; "
     "form, slots, data, control, table, log, *modules = sys.argv[1:]; "
-    "sys.exit(main(WorkerSpec(number=1, form=Form(form), slots=int(slots), source=of_modules(tuple(modules)), "
+    "__import__('os')._exit(main(WorkerSpec(number=1, form=Form(form), slots=int(slots), source=of_modules(tuple(modules)), "
     "data_fd=int(data), control_fd=int(control), slots_fd=int(table), log=LogForm(log) if log else None)))"
 )
 

@@ -104,30 +104,21 @@ def test_a_task_that_died_twice_in_a_shared_worker_runs_alone(make_harness: Make
     assert reasons, one.executor.reasons()
 
 
-def test_an_uninterruptible_thread_is_abandoned_and_its_worker_continues(make_harness: Make, tmp_path: Path) -> None:
+def test_the_worker_of_an_uninterruptible_thread_is_replaced_after_its_other_tasks(
+    make_harness: Make, tmp_path: Path
+) -> None:
     one = make_harness()
     first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
     await_file(tmp_path / "started")
-    assert one.run("deaf_thread", str(tmp_path / "go")).status is Status.TIMED_OUT
-    assert first not in one.outcomes
-    (tmp_path / "go").touch()
-    assert one.outcome(first).status is Status.DONE
-
-
-def test_a_worker_with_too_many_abandoned_threads_is_drained_and_replaced(make_harness: Make, tmp_path: Path) -> None:
-    one = make_harness()
-    first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    one.await_pids()
     (runner,) = [each for each in one.executor.statistics().runners if each.running]
-    for seq in one.offer_many("deaf_thread", [(str(tmp_path / "go"),)] * 8):
-        assert one.outcome(seq).status is Status.TIMED_OUT
-    await_that(
-        lambda: any("8 of its threads were abandoned" in reason.why for reason in one.executor.reasons()),
-        "eight threads were given up and nobody says so",
-    )
+    deaf = one.offer("deaf_thread", str(tmp_path / "never"))
+    await_that(lambda: any("did not stop" in reason.why for reason in one.executor.reasons()), "no reason was recorded")
+    assert one.value("wait_in_thread", str(tmp_path), str(tmp_path / "started")) != runner.pid
+    assert one.outcomes.keys().isdisjoint({first, deaf})
     (tmp_path / "go").touch()
-    assert one.outcome(first).status is Status.DONE
-    await_that(lambda: not is_alive(runner.pid), "its process was kept")
+    assert [one.outcome(seq).status for seq in (first, deaf)] == [Status.DONE, Status.TIMED_OUT]
+    assert not is_alive(runner.pid)
 
 
 @pytest.mark.parametrize("handler", ["hold_the_loop", "hold_the_loop_in_a_subtask"])

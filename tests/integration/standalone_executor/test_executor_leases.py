@@ -192,9 +192,6 @@ def test_an_abandoned_leased_task_is_reported_only_when_its_worker_is_gone(
     free = begin(one, neighbour, tmp_path, "free", lease=0)
     pid = runner_of(one, form_of(handler))
     seq = one.offer(handler, str(tmp_path / "never"), lease=LEASE)
-    plain = one.offer(handler, str(tmp_path / "never"))
-    # When both are abandoned, the task without a lease is reported immediately
-    assert one.outcome(plain).status is Status.TIMED_OUT
     await_that(
         lambda: any(each.pid == pid and each.state == "draining" for each in one.executor.statistics().runners),
         "its process stays",

@@ -88,7 +88,8 @@ def test_a_handler_is_limited_to_the_programs_that_fit_into_the_memory():
     harness = ExecutorHarness(HANDLERS, memory_mb=int((own_mb + 1_200) / 0.75))
     try:
         harness.offer_many("hungry", [(300,)] * 6)
-        assert adaptive_limit(harness, "hungry").bottleneck is Bottleneck.MEMORY
+        # While the programs are still filling their memory, the cores can be the lower limit.
+        await_that(lambda: adaptive_limit(harness, "hungry").bottleneck is Bottleneck.MEMORY, "memory is no limit")
         await_that(lambda: adaptive_limit(harness, "hungry").tasks <= 3, "the limit is too high")
     finally:
         harness.executor.stop(0.0)

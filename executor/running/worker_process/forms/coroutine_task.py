@@ -11,6 +11,7 @@ handler's cost. Measuring every run would be too slow.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -22,9 +23,9 @@ from quorate.executor.running.worker_process.forms.steps import GuardedCoroutine
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.reporting.output import Capture
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
-from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.services import POLL_S, WorkerServices
 from quorate.executor.running.worker_process.task_context import TaskContext
-from quorate.executor.running.worker_process.traced_call import traced
+from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.task import Sample
 
 
@@ -52,7 +53,8 @@ class CoroutineTask:
         started_count_if_alone: How many tasks the worker had started when this task began, or 0 if another task was
             running then. If the worker's count is the same at the end, this task ran alone.
         call: The handler's function and settings, once they have been looked up.
-        interrupted: Why the task was interrupted (a timeout or a cancellation), if it was. It is set at most once.
+        interrupted: Why the task was interrupted, if it was. It is set at most once.
+        blocker: What keeps an interrupted task from ending, for the error message.
     """
 
     _shared: LoopServices
@@ -64,6 +66,7 @@ class CoroutineTask:
     asyncio_task: asyncio.Task[None] | None = None
     call: HandlerCall | None = None
     interrupted: Interrupt | None = None
+    blocker: str = "coroutine"
     _value: object = None
     _error: BaseException | None = None
     _context: TaskContext | None = None
@@ -90,8 +93,10 @@ class CoroutineTask:
             self._value = await self._start_handler()
         except BaseException as error:
             self._error = error
-            if self.interrupted is not None:
-                services.programs.kill(self.fields)
+        while self._error is not None and self.interrupted is not None and not services.has_stopped(self.fields):
+            self.blocker = "thread"
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(POLL_S)
         # Clear the task's start time and lease, so that a later crash of the process is not attributed to this task.
         services.slot_table.starts[self.row] = 0.0
         services.leases.leave(self.row)
@@ -117,7 +122,7 @@ class CoroutineTask:
         if lease or expires_ms:  # a lease is the node's time-limited right to run the task
             services.admit(self.row, lease, expires_ms)  # raises if the lease or the task has expired
         call.sampler.runs_until_sample -= 1
-        coroutine = traced(call, self.fields)(*args, **kwargs)
+        coroutine = wrapped(call, [self.fields], self._make_context)(*args, **kwargs)
         if call.timeout_s is not None:
             event_loop = asyncio.get_running_loop()
             self._timer = event_loop.call_later(call.timeout_s, self._shared.on_timeout, self)
@@ -128,12 +133,16 @@ class CoroutineTask:
         return self._measured
 
     def _make_context(self) -> Context:
-        """Create the task's context. This is called only for a handler that takes one.
+        """Create the task's context. This is called only if the handler or a hook takes one.
 
         A context forms a reference cycle, so creating one for every task would add work for the garbage collector.
         """
-        reports = self._shared.services.side_thread.reports
-        self._context = TaskContext(self.number, self.fields, reports, lambda: self.interrupted is not None)
+        if self._context is None:
+            assert self.call is not None
+            side_thread = self._shared.services.side_thread
+            self._context = TaskContext(
+                self.number, self.fields, self.call.retry, side_thread, lambda: self.interrupted is not None
+            )
         return self._context.make()
 
     def _measure(self, measured: MeasuredCoroutine) -> Sample:

@@ -7,9 +7,9 @@ The side thread passes the node's commands into the loop and watches it. If the 
 thread dumps all stacks to the process's original stderr. The process's heartbeat then names the blocking task, so that
 the node sends no more tasks to this process, and eventually kills it.
 
-A coroutine that does not stop within five seconds of an *interrupt* (a timeout or cancellation) is *abandoned*: its
-outcome is reported and its slot is freed, although it still runs. If it ends later, the worker reports it to the node
-as *stopped*.
+If a coroutine, or a thread that it has started, does not stop within five seconds of an *interrupt* (a timeout, a
+cancellation or a shutdown), the task is *abandoned*: its outcome is sent and its slot is freed, although it still runs.
+If it ends later, the worker reports it to the node as *stopped*.
 """
 
 from __future__ import annotations
@@ -20,9 +20,11 @@ import faulthandler
 import heapq
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import copy_context
 from typing import Any
 
-from quorate.executor.errors import HandlerLoadError, TaskCancelled, TimeLimitExceeded
+from quorate.executor.errors import HandlerLoadError, TimeLimitExceeded
 from quorate.executor.running.ipc.frames import FrameReader
 from quorate.executor.running.ipc.receiving import receive_bytes
 from quorate.executor.running.ipc.slot_table import SLOTS_MAX
@@ -31,7 +33,7 @@ from quorate.executor.running.worker_process.forms.coroutine_task import Corouti
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
-from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.services import WorkerServices, variables_for
 
 TICK_S = 0.5
 STUCK_S = 5.0
@@ -53,6 +55,9 @@ class LoopForm:
         self._reader = FrameReader()
         self._slots = slots
         self._loop = asyncio.new_event_loop()
+        # asyncio's own pool has a few threads, so a few hung calls of `to_thread` would block all name lookups.
+        self._loop.set_default_executor(ThreadPoolExecutor(SLOTS_MAX, thread_name_prefix="asyncio"))
+        self._variables = copy_context()
         self._inbox = TaskInbox()
         self._shared = LoopServices(
             services=services, inbox=self._inbox, clocks=ThreadClocks(), on_end=self._end, on_timeout=self._on_timeout
@@ -82,12 +87,13 @@ class LoopForm:
 
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
+        self._variables = copy_context()  # as the start hooks have left them
         self._loop.add_reader(self._services.data_socket, self._receive)
         self._pulse()
         self._loop.run_until_complete(self._finished)
         self._results.flush_and_wait()
 
-    def wait_for(self, awaitable: Any) -> object:
+    def wait_for(self, awaitable: Any) -> Any:
         """Run a hook's awaitable to completion in the handlers' loop."""
 
         async def run() -> object:
@@ -104,8 +110,8 @@ class LoopForm:
         self._loop.call_soon_threadsafe(self._start_waiting)
         return recalled
 
-    def cancel(self, number: int) -> None:
-        self._loop.call_soon_threadsafe(self._cancel, number)
+    def cancel(self, number: int, why: Interrupt) -> None:
+        self._loop.call_soon_threadsafe(self._cancel, number, why)
 
     def resize(self, slots: int) -> None:
         self._slots = slots
@@ -155,7 +161,7 @@ class LoopForm:
             self._table.numbers[row] = number
             self._table.last_started = number
             task = self._running[number] = CoroutineTask(self._shared, number, row, fields, started_count_if_alone)
-            task.asyncio_task = self._loop.create_task(task.run())
+            task.asyncio_task = self._loop.create_task(task.run(), context=self._variables.run(variables_for, fields))
         if self._is_closing and not self._running and not self._inbox.waiting and not self._finished.done():
             self._finished.set_result(None)
 
@@ -187,10 +193,10 @@ class LoopForm:
         self._pulses += 1
         self._loop.call_later(TICK_S / 2, self._pulse)
 
-    def _cancel(self, number: int) -> None:
+    def _cancel(self, number: int, why: Interrupt) -> None:
         task = self._running.get(number)
         if task is not None:
-            self._interrupt(task, TaskCancelled)
+            self._interrupt(task, why)
 
     def _on_timeout(self, task: CoroutineTask) -> None:
         self._interrupt(task, TimeLimitExceeded)
@@ -207,6 +213,6 @@ class LoopForm:
         assert task.interrupted is not None
         self._abandoned[task.number] = task
         self._table.numbers[task.row] = 0
-        self._services.programs.kill(task.fields)
-        self._results.abandon(task.number, task.fields, task.call, task.interrupted, "coroutine", task.capture.take())
+        self._services.abandon(task.fields)
+        self._results.abandon(task.number, task.fields, task.call, task.interrupted, task.blocker, task.capture.take())
         self._flush_soon()

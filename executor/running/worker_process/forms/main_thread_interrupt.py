@@ -1,7 +1,8 @@
 """Interrupts the task on the main thread: with a timer at its timeout, or with a signal when it is cancelled.
 
 An *interrupt* raises an exception inside the task, from a signal handler: `TimeLimitExceeded` on SIGALRM, or
-`TaskCancelled` on SIGUSR1. It is raised at most once; if the task swallows it, the node kills the process.
+`TaskCancelled` or `ShutdownInterrupt` on SIGUSR1. It is raised at most once; if the task swallows it, the node kills
+the process.
 
 A signal may arrive after its task has ended, and must not interrupt the next one. So every timeout and cancellation
 records the number of its task, and the signal handler compares that with the number of the running task. This is safe
@@ -28,12 +29,12 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any
 
-from quorate.executor.errors import TaskCancelled, TimeLimitExceeded
+from quorate.executor.errors import ShutdownInterrupt, TaskCancelled, TimeLimitExceeded
 from quorate.executor.handlers.foreign import ForeignError
 from quorate.executor.running.worker_process.calls import Interrupt
 
 COROUTINE_GRACE_S = 0.5
-INTERRUPTS = (TimeLimitExceeded, TaskCancelled)  # the exceptions that an interrupt raises
+INTERRUPTS = (TimeLimitExceeded, TaskCancelled, ShutdownInterrupt)  # the exceptions that an interrupt raises
 INTERRUPTED = (*INTERRUPTS, ForeignError)  # the exceptions with which an interrupted task, Python or foreign, ends
 
 
@@ -56,20 +57,21 @@ class MainThreadInterrupt:
         self._armed_number = 0  # the task to which `_deadline_s` and `_foreign_interrupt` apply; see `set_timeout`
         self._timeout_error = TimeLimitExceeded  # the class that is raised at `_deadline_s`
         self._cancelled_number = 0  # the task for which `cancel` last sent SIGUSR1
+        self._cancel_error: Interrupt = TaskCancelled  # the class that is raised in that task
         self._foreign_interrupt: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
         self._loop_and_task: tuple[asyncio.AbstractEventLoop, asyncio.Task[Any]] | None = None
         self._main_thread_id = threading.main_thread().ident or 0
         signal.signal(signal.SIGALRM, self._on_timer)
         signal.signal(signal.SIGUSR1, self._on_cancel)
 
-    def cancel(self, number: int) -> None:
+    def cancel(self, number: int, why: Interrupt = TaskCancelled) -> None:
         """Interrupt the task with this number, if it is the one that is running."""
         if self.running != number:
             return
         if self._foreign_interrupt is not None:
-            self._interrupt_foreign(TaskCancelled)
+            self._interrupt_foreign(why)
         else:
-            self._cancelled_number = number
+            self._cancel_error, self._cancelled_number = why, number
             signal.pthread_kill(self._main_thread_id, signal.SIGUSR1)
 
     @property
@@ -140,7 +142,7 @@ class MainThreadInterrupt:
 
     def _on_cancel(self, signal_number: int, frame: FrameType | None) -> None:
         if self._is_cancel_pending:
-            self._interrupt(TaskCancelled)
+            self._interrupt(self._cancel_error)
 
     def _on_timer(self, signal_number: int, frame: FrameType | None) -> None:
         """Interrupt the task at its deadline. If the timer was set for an earlier task, set it again."""

@@ -10,19 +10,26 @@ The side thread carries out the node's commands. It can recall a task that has n
 elsewhere. It can also interrupt the running task, by having an exception raised in it. The side thread does both under
 the lock that the main thread takes to start a task, so each task is either run or recalled, never both and never
 neither.
+
+An interrupted task keeps the process until the threads that it has started have ended. If they do not, the node kills
+the process after a timeout or a shutdown, and the process exits by itself after a cancellation.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import math
+import os
 import threading
 import time
 from collections.abc import Awaitable, Iterator, Sequence
+from contextvars import copy_context
 from typing import Any
 
+from quorate.executor.errors import ShutdownInterrupt, TaskCancelled
 from quorate.executor.running.waiting import set_wait_listener
-from quorate.executor.running.worker_process.calls import NO_ARGUMENTS, HandlerCall
+from quorate.executor.running.worker_process.calls import NO_ARGUMENTS, HandlerCall, Interrupt
 from quorate.executor.running.worker_process.forms.batch_run import BatchRun
 from quorate.executor.running.worker_process.forms.main_thread_interrupt import (
     INTERRUPTED,
@@ -32,10 +39,11 @@ from quorate.executor.running.worker_process.forms.main_thread_interrupt import 
 from quorate.executor.running.worker_process.lazy_results import set_awaitable_runner
 from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results
 from quorate.executor.running.worker_process.reporting.meter import Meter
-from quorate.executor.running.worker_process.reporting.result_sender import FLUSH_BYTES
-from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S, FLUSH_BYTES
+from quorate.executor.running.worker_process.services import WorkerServices, variables_for
 from quorate.executor.running.worker_process.task_context import TaskContext
-from quorate.executor.running.worker_process.traced_call import traced, traced_batch
+from quorate.executor.running.worker_process.task_threads import CURRENT_TASK
+from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.task import Sample
 
 FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
@@ -63,7 +71,9 @@ class ProcessForm:
         self._recalled: set[int] = set()
         self._last_started = 0  # the highest task number that has started
         self._current: HandlerCall | None = None
+        self._variables = copy_context()  # the context variables of the current run
         self._batch: BatchRun | None = None
+        self._is_batch_stopped = False  # by a shutdown
         self._sample: Sample | None = None  # the measurement of the current task, until it is reported
         self._loop: asyncio.AbstractEventLoop | None = None
         # Tell the node when a handler waits for other tasks, so that it can use the slot in the meantime.
@@ -103,15 +113,18 @@ class ProcessForm:
         self._results.flush()  # the current task may be slow, so do not hold back earlier results
         return recalled
 
-    def cancel(self, number: int) -> None:
-        """Interrupt a running task. A batch is interrupted only once all of its tasks have been cancelled."""
+    def cancel(self, number: int, why: Interrupt) -> None:
+        """Interrupt a running task. Cancellations interrupt a batch only once they cover all of its tasks."""
         with self._lock:
             if self._batch is None:
-                self._interrupt.cancel(number)
+                self._interrupt.cancel(number, why)
                 return
-            self._batch.cancel(number)
-            if self._interrupt.running and self._batch.is_cancelled:
-                self._interrupt.cancel(self._interrupt.running)
+            if why is TaskCancelled:
+                self._batch.cancel(number)
+            else:
+                self._is_batch_stopped = True
+            if self._interrupt.running and (self._is_batch_stopped or self._batch.is_cancelled):
+                self._interrupt.cancel(self._interrupt.running, why)
 
     def resize(self, slots: int) -> None:
         """Do nothing, because this form always has one slot."""
@@ -134,9 +147,7 @@ class ProcessForm:
             try:
                 self._run_each(waiting)
                 break
-            except INTERRUPTS as error:  # a timeout or a cancellation
-                self._services.slot_table.starts[0] = 0.0
-                self._services.leases.leave(0)
+            except INTERRUPTS as error:
                 self._report_failure(self._last_started, tasks[self._last_started - first], error)
         self._services.output.process_capture = None
         self._capture.take()  # discard output that was written after the last task was reported
@@ -168,7 +179,8 @@ class ProcessForm:
                     continue
                 self._last_started = interrupt.running = number
             capture.task = task
-            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, _, _ = task  # the fields of `Task`
+            _, _, _, handler, arguments, kind, _, lease, expires_ms, _, _, trace, *_ = task  # the fields of `Task`
+            self._variables = variables = variables_for(task)
             slot_numbers[0] = number
             slot_starts[0] = now_s  # from here on, a crash is attributed to this task
             try:
@@ -177,7 +189,7 @@ class ProcessForm:
                     self._current = call = None  # so that a failed lookup is not reported with the previous handler
                     self._current = call = services.find_call(0, handler, kind)
                     if call.batch is not None:
-                        self._run_batch(call, (number, task), waiting)
+                        self._variables.run(self._run_batch, call, (number, task), waiting)
                         return
                     last_handler, last_kind = handler, kind
                 if lease or expires_ms:  # a lease is the node's time-limited right to run the task
@@ -189,9 +201,10 @@ class ProcessForm:
                 # A plain handler is synchronous and has no context and no timeout. Call it directly, unless this run is
                 # measured or traced, or an earlier task's timeout timer must still be cleared.
                 if call.is_plain and sampler.runs_until_sample > 0 and not (trace or interrupt.is_timer_set):
-                    value = call.function() if arguments == NO_ARGUMENTS else call.call_plain(arguments)
+                    is_empty = arguments == NO_ARGUMENTS
+                    value = variables.run(call.function) if is_empty else variables.run(call.call_plain, arguments)
                 else:
-                    value = self._call(call, number, task, is_measured=sampler.runs_until_sample <= 0)
+                    value = variables.run(self._call, call, number, task, is_measured=sampler.runs_until_sample <= 0)
                 if fork_guard.is_child:  # the handler called `fork`, and this is the child
                     fork_guard.exit_child()  # before touching any shared state
 
@@ -207,21 +220,20 @@ class ProcessForm:
                     done_numbers.append(number)
                 else:
                     sample, self._sample = self._sample, None
-                    results.succeed(number, task, value, sample, capture.take())
+                    variables.run(results.succeed, number, task, value, sample, capture.take())
             except BaseException as error:
                 if fork_guard.is_child:
                     fork_guard.exit_child()  # before touching any shared state
-                slot_starts[0] = 0.0
                 interrupt.running = 0
-                leases.leave(0)
                 self._report_failure(number, task, error)
 
     def _call(self, call: HandlerCall, number: int, task: list[Any], *, is_measured: bool) -> Any:
         """Call a handler that needs a context, a timeout, a trace span, an event loop or a measurement."""
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
-        context = TaskContext(number, task, self._services.side_thread.reports, lambda: interrupt.interrupted == number)
+        side_thread = self._services.side_thread
+        context = TaskContext(number, task, call.retry, side_thread, lambda: interrupt.interrupted == number)
         args, kwargs = call.bind(context)
-        function = traced(call, task)
+        function = wrapped(call, [task], context.make)
         if is_measured:
             self._meter.begin()
         try:
@@ -232,7 +244,6 @@ class ProcessForm:
         finally:
             if fork_guard.is_child:
                 fork_guard.exit_child()
-            self._services.slot_table.starts[0] = 0.0
             if is_measured:
                 self._sample = self._meter.end(io_s=context.io_s)
                 call.sampler.add_sample(self._sample, time.monotonic())
@@ -248,6 +259,7 @@ class ProcessForm:
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
         with self._lock:
             interrupt.running = 0
+            self._is_batch_stopped = False
             tasks = [first, *others]
             remaining = [(number, task) for number, task in tasks if number not in self._recalled]
             batch = self._batch = BatchRun(self._services, call, remaining)
@@ -261,14 +273,15 @@ class ProcessForm:
             # Interrupts and output belong to a single task, so the batch's first task represents the whole call.
             number = next(iter(batch.members))
             self._capture.task = batch.members[number].fields
-            function = traced_batch(call, [member.fields for member in batch.members.values()])
+            CURRENT_TASK.set(self._capture.task)
+            function = wrapped(call, [member.fields for member in batch.members.values()], batch.members[number].make)
             outcome: Sequence[object] | BaseException
             self._meter.begin()
             try:
                 try:
                     interrupt.running = number
-                    if batch.is_cancelled:
-                        interrupt.cancel(number)
+                    if batch.is_cancelled or self._is_batch_stopped:
+                        interrupt.cancel(number, ShutdownInterrupt if self._is_batch_stopped else TaskCancelled)
                     interrupt.set_timeout(call.timeout_s)
                     value = self.wait_for(self._interruptible(function(items))) if call.is_async else function(items)
                 finally:
@@ -278,10 +291,10 @@ class ProcessForm:
                 outcome = batch_results(call.handler, value, len(items))
             except BaseException as error:
                 outcome = error
+                if interrupt.interrupted == number:
+                    self._await_stop({each: member.fields for each, member in batch.members.items()})
             sample, output = self._meter.end(io_s=batch.end()), self._capture.take()
             if isinstance(outcome, BaseException):
-                if interrupt.interrupted == number:
-                    self._services.programs.kill(self._capture.task)
                 is_interrupted = isinstance(outcome, INTERRUPTED) and interrupt.interrupted == number
                 batch.raised(outcome, interrupt.why if is_interrupted else None, sample, output)
             else:
@@ -306,8 +319,21 @@ class ProcessForm:
     def _report_failure(self, number: int, task: list[Any], error: BaseException) -> None:
         """Buffer a task's failure, with the reason for the interrupt if an interrupt caused `error`."""
         if self._interrupt.interrupted == number:
-            self._services.programs.kill(task)
+            self._await_stop({number: task})
+        self._services.slot_table.starts[0] = 0.0
+        self._services.leases.leave(0)
         is_interrupted = isinstance(error, INTERRUPTED) and self._interrupt.interrupted == number
         why_interrupted = self._interrupt.why if is_interrupted else None
         sample, self._sample = self._sample, None
-        self._results.fail(number, task, self._current, error, why_interrupted, sample, self._capture.take())
+        output = self._capture.take()
+        # The `on_failure` hooks get the run's context variables.
+        self._variables.run(self._results.fail, number, task, self._current, error, why_interrupted, sample, output)
+
+    def _await_stop(self, tasks: dict[int, list[Any]]) -> None:
+        """Wait for the threads of an interrupted call, whose tasks are given by number."""
+        why, first = self._interrupt.why, next(iter(tasks.values()))
+        if not self._services.await_stop(first, ABANDON_S if why is TaskCancelled else math.inf):
+            for number, task in tasks.items():
+                self._results.abandon(number, task, self._current, why, "thread", self._capture.take())
+            self._results.flush_and_wait()
+            os._exit(0)

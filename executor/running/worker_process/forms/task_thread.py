@@ -1,12 +1,14 @@
 """One thread of a multithreaded worker process. It runs tasks, and other threads can interrupt it to stop a task.
 
-An *interrupt* is the exception `TimeLimitExceeded` or `TaskCancelled`, raised in this thread by another thread through
+An *interrupt* is an exception such as `TimeLimitExceeded`, which another thread raises in this one through
 `PyThreadState_SetAsyncExc`. It arrives at the next bytecode, which may be just after the handler has returned.
 Three rules keep a late interrupt from hitting the reporting code or the next task:
 
 1. An interrupt is sent at most once per task, under the lock, and only while `is_interruptible` is set.
 2. When the handler has ended, `_block_interrupts` clears that flag and withdraws an interrupt that has not arrived yet.
 3. `run` catches an interrupt that arrives between the handler's end and `_block_interrupts`.
+
+If an interrupted handler fails, the task goes on until the threads that it has started have ended.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.services import WorkerServices
 from quorate.executor.running.worker_process.task_context import TaskContext
-from quorate.executor.running.worker_process.traced_call import traced
+from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.task import Sample
 
 
@@ -79,7 +81,8 @@ class TaskThread:
         self._sample: Sample | None = None
         self._wakeup = threading.Lock()  # used as a semaphore: `park` acquires it, and `wake` releases it
         self._wakeup.acquire()
-        self._thread = threading.Thread(target=work, args=(self,), name=f"task-{row}", daemon=True)
+        # It is not a daemon, because the threads that a handler starts would inherit that.
+        self._thread = threading.Thread(target=work, args=(self,), name=f"task-{row}", daemon=False)
 
     def start(self) -> None:
         self._thread.start()
@@ -116,14 +119,22 @@ class TaskThread:
                 raise self.interrupted
             self.is_interruptible = True
 
-    def _block_interrupts(self) -> None:
+    def _block_interrupts(self, *, has_failed: bool) -> None:
         """Block further interrupts, and stop attributing a crash of the process to this task."""
         with self._lock:
             if self.is_interruptible and self.interrupted is not None:
                 withdraw_interrupt()
-            self.is_interruptible = False
-            self._table.starts[self.row] = 0.0  # no start time means that no task is running in this row
-            self._leases.leave(self.row)
+            if not (has_failed and self.interrupted is not None):
+                self._leave()
+                return
+        self._services.await_stop(self.task)  # no second interrupt is sent, but the thread can still be abandoned
+        with self._lock:
+            self._leave()
+
+    def _leave(self) -> None:
+        self.is_interruptible = False
+        self._table.starts[self.row] = 0.0  # no start time means that no task is running in this row
+        self._leases.leave(self.row)
 
     def run(self, number: int, task: list[Any], meter: Meter) -> None:
         """Run a task and report its result, unless the thread has been abandoned in the meantime."""
@@ -138,15 +149,13 @@ class TaskThread:
                 has_returned = True
             except BaseException as raised:
                 error = raised
-            self._block_interrupts()
+            self._block_interrupts(has_failed=error is not None)
         except INTERRUPTS as interrupt:
             # The interrupt arrived between the handler's end and `_block_interrupts`. There is only one per task, so
             # the second call is safe.
             if error is None and not has_returned:  # otherwise the handler's own outcome counts
                 error = interrupt
-            self._block_interrupts()
-        if error is not None and self.interrupted is not None:
-            self._services.programs.kill(task)
+            self._block_interrupts(has_failed=error is not None)
         if self.is_abandoned:
             return
         results, output = self._services.results, self.capture.take()
@@ -162,9 +171,9 @@ class TaskThread:
         """Look up the handler, set its deadline, call it and return its value. Only some runs are measured."""
         services = self._services
         self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
-        context = TaskContext(number, task, services.side_thread.reports, lambda: self.interrupted is not None)
+        context = TaskContext(number, task, call.retry, services.side_thread, lambda: self.interrupted is not None)
         args, kwargs = call.bind(context)
-        function = traced(call, task)
+        function = wrapped(call, [task], context.make)
         if task[LEASE] or task[EXPIRES_MS]:
             # Raises if the task has expired, or the node has lost its lease.
             services.admit(self.row, task[LEASE], task[EXPIRES_MS])

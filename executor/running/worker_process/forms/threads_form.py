@@ -11,9 +11,8 @@ Waking a thread is wasteful for a *brief* task, one that is expected to cost les
 thread is running a brief task, the next brief task is left for that same thread. If the running task turns out to be
 slow, the side thread notices the stall within about two milliseconds and wakes another thread.
 
-A timeout or a cancellation interrupts the task's thread. A thread that has not stopped five seconds later is
-*abandoned*: the task's outcome is reported, and another thread takes its slot. The node replaces a process that has too
-many abandoned threads.
+A timeout, a cancellation or a shutdown interrupts the task's thread. A task that has not stopped five seconds later is
+*abandoned*: its outcome is sent to the node, and another thread takes its slot. The node then replaces the process.
 """
 
 from __future__ import annotations
@@ -23,17 +22,19 @@ import heapq
 import math
 import threading
 import time
+from contextvars import copy_context
 from typing import Any
 
-from quorate.executor.errors import TaskCancelled, TimeLimitExceeded
+from quorate.executor.errors import TimeLimitExceeded
 from quorate.executor.running.ipc.slot_table import SLOTS_MAX
 from quorate.executor.running.ipc.task_fields import HANDLER, KIND
 from quorate.executor.running.waiting import set_wait_listener
+from quorate.executor.running.worker_process.calls import Interrupt
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.forms.task_thread import TaskThread
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S, FLUSH_BYTES
-from quorate.executor.running.worker_process.services import WorkerServices
+from quorate.executor.running.worker_process.services import WorkerServices, variables_for
 
 TIMEOUT_TICK_S = 0.05  # maximum delay in enforcing a timeout
 STALL_S = 0.002  # how long a task or an unsent result may wait for a brief task to end
@@ -71,6 +72,7 @@ class ThreadsForm:
         self._is_checking_timeouts = False  # some task has a timeout or has been interrupted
         self._is_input_closed = False
         self._drained = threading.Event()
+        self._variables = copy_context()
 
     @property
     def tick_interval_s(self) -> float:
@@ -80,6 +82,7 @@ class ThreadsForm:
 
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
+        self._variables = copy_context()  # as the start hooks have left them
         for first_number, tasks in self._services.receive():
             with self._lock:
                 self._inbox.add(first_number, tasks)
@@ -101,7 +104,7 @@ class ThreadsForm:
                     heapq.heappop(self._free_rows),
                     self._services,
                     self._inbox,
-                    work=self._work,
+                    work=lambda thread: self._variables.copy().run(self._work, thread),
                     watch_timeouts=self._start_timeout_checks,
                 )
                 for _ in range(count)
@@ -126,11 +129,11 @@ class ThreadsForm:
             self._signal_if_drained()
         return recalled
 
-    def cancel(self, number: int) -> None:
+    def cancel(self, number: int, why: Interrupt) -> None:
         with self._lock:
             for thread in self._threads:
                 if thread.number == number:
-                    thread.interrupt(TaskCancelled, time.monotonic())
+                    thread.interrupt(why, time.monotonic())
                     self._is_checking_timeouts = True
 
     def resize(self, slots: int) -> None:
@@ -171,7 +174,7 @@ class ThreadsForm:
         thread.is_abandoned = True
         self.abandoned += 1
         self._table.numbers[thread.row] = 0
-        self._services.programs.kill(thread.task)  # a thread that waits for a program cannot receive its interrupt
+        self._services.abandon(thread.task)  # a thread that waits for a program cannot receive its interrupt
         self._results.abandon(
             thread.number, thread.task, thread.call, thread.interrupted, "thread", thread.capture.take()
         )
@@ -199,7 +202,7 @@ class ThreadsForm:
         work = self._wait_for_task(thread)
         while work is not None:
             number, task = work
-            thread.run(number, task, meter)
+            variables_for(task).run(thread.run, number, task, meter)
             if thread.is_abandoned:
                 self._end_abandoned(thread)
                 break

@@ -6,7 +6,7 @@ error, traceback, sample, output, fault]`. A `Sample` holds the measurements of 
 properties of a failure that determine whether the task is retried.
 
 On a timeout or cancellation, an exception called an *interrupt* is raised in the task. A task that keeps running is
-*abandoned*: its outcome is reported immediately, and it is reported again, as *stopped*, if its code ever ends.
+*abandoned*: its outcome is sent immediately, and the task is reported again, as *stopped*, if its code ever ends.
 
 Adding a result needs no lock. The buffers are lists that grow at the end and shrink at the front, and each of these
 operations is atomic under the GIL. The node relies on two rules of order: a task's sample arrives no later than its

@@ -176,30 +176,34 @@ def test_another_lease_sends_back_what_waits_for_the_old_one_and_nothing_else() 
     assert books.statuses() == {7: Status.RETURNED}
 
 
-@pytest.mark.parametrize("way", ["it stops", "its runner goes"])
-def test_what_was_given_up_with_a_lease_is_told_when_it_surely_runs_no_more(way: str) -> None:
-    books = Books(1, lease=7)
-    assert books.outcomes.abandoned(books.runner, [ended(books.numbers[0], Status.TIMED_OUT)], 1.0)
+@pytest.mark.parametrize(("lease", "can_be_killed"), [(7, True), (0, True), (7, False)])
+@pytest.mark.parametrize("event", ["the code stops", "the runner exits"])
+def test_an_abandoned_task_runs_until_its_code_has_stopped(event: str, lease: int, can_be_killed: bool) -> None:
+    books = Books(1, lease=lease)
+    rows = [ended(books.numbers[0], Status.TIMED_OUT)]
+    assert books.outcomes.abandoned(books.runner, rows, 1.0, can_be_killed=can_be_killed)
     assert books.statuses() == {}
-    assert books.outcomes.counts[Status.TIMED_OUT] == 0
-    if way == "it stops":
-        books.outcomes.abandoned_stopped(books.runner, [99, *books.numbers])
-    books.outcomes.runner_ended(books.runner, [], name="n", how="h", killed=None, now=2.0)
+    assert books.scheduler.find({1})
+    if event == "the code stops":
+        books.outcomes.abandoned_stopped(books.runner, [99, *books.numbers], 1.5)
+    unanswered = [(number, Status.LOST) for number in books.scheduler.numbers(books.runner)]
+    books.outcomes.runner_ended(books.runner, unanswered, name="n", how="h", killed=None, now=2.0)
     assert books.statuses() == {1: Status.TIMED_OUT}
     assert books.outcomes.counts[Status.TIMED_OUT] == 1
 
 
-def test_what_was_given_up_without_a_lease_is_told_at_once() -> None:
+def test_a_task_without_a_lease_does_not_wait_for_a_runner_that_cannot_be_killed() -> None:
     books = Books(1)
-    assert not books.outcomes.abandoned(books.runner, [ended(books.numbers[0], Status.TIMED_OUT)], 1.0)
-    books.outcomes.abandoned_stopped(books.runner, books.numbers)
+    rows = [ended(books.numbers[0], Status.TIMED_OUT)]
+    assert not books.outcomes.abandoned(books.runner, rows, 1.0, can_be_killed=False)
+    books.outcomes.abandoned_stopped(books.runner, books.numbers, 1.5)
     assert books.statuses() == {1: Status.TIMED_OUT}
 
 
 def test_a_cancelled_task_that_was_given_up_with_a_lease_may_still_have_its_runner_killed() -> None:
     books = Books(1, lease=7)
     books.cancel(1, 0.5)
-    books.outcomes.abandoned(books.runner, [ended(books.numbers[0], Status.CANCELLED)], 1.1)
+    books.outcomes.abandoned(books.runner, [ended(books.numbers[0], Status.CANCELLED)], 1.1, can_be_killed=True)
     assert books.outcomes.overdue(1.5) == [(books.runner, books.numbers[0])]
     books.outcomes.runner_ended(books.runner, [], name="n", how="h", killed=None, now=2.0)
     assert books.statuses() == {1: Status.CANCELLED}

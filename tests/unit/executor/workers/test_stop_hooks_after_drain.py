@@ -38,7 +38,7 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
         await_file(tmp_path / "started")
         (runner,) = call(lambda: [one for one in owner.supervisor.runners.values() if one.running()])
         began_s = time.monotonic()
-        call(lambda: runner.drain(began_s - 10 * owner_thread.DRAIN_S))
+        call(lambda: runner.drain(began_s - 7200))
         await_that(lambda: runner.last_busy_at_s > began_s, "a tick has seen the task")
 
         (tmp_path / "go").touch()
@@ -47,6 +47,7 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
         assert runner.killed is None
 
         monkeypatch.setattr(owner_thread, "HOOKS_S", 0.0)
+        monkeypatch.setattr(owner_thread, "BACKGROUND_S", 0.0)
         await_that(lambda: runner.killed is not None, "the worker is killed when the time for its hooks is over")
     finally:
         monkeypatch.setattr(owner_thread, "HOOKS_S", 0.0)
