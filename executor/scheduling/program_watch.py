@@ -60,7 +60,7 @@ class ProgramWatch:
             limit, bottleneck = min((by_memory or UNLIMITED, Bottleneck.MEMORY), (by_cpu or UNLIMITED, Bottleneck.CPU))
             if pool.handler:  # the user has fixed its concurrency
                 limit = UNLIMITED
-            if limit != queue.programs_max:
+            if (limit, bottleneck) != (queue.programs_max, queue.programs_bottleneck):
                 self._note(queue, costs, limit, now)
                 queue.programs_max, queue.programs_bottleneck, has_changed = limit, bottleneck, True
                 self._backlog.unblock_handler(queue.handler, now)
