@@ -15,7 +15,10 @@ from quorate.consensus import ConsensusError, InvalidArgument
 
 CALL_S = 10.0  # the time allowed for a call whose caller gives no deadline
 CALL_MAX_S = 60.0  # caps the caller's deadline
-ANSWER_MARGIN_S = 0.05  # the answer must be on the wire before the caller's deadline
+# The node leaves this share of the caller's time for its answer, within the bounds below. On a busy machine or a slow
+# network, the caller would otherwise get a timeout instead of the reason for it.
+ANSWER_SHARE = 0.25
+ANSWER_MIN_S, ANSWER_MAX_S = 0.05, 0.5
 
 Answer = TypeVar("Answer")
 _log = logging.getLogger(__name__)
@@ -34,7 +37,8 @@ def left_s(context: CallContext) -> float:
     remaining_s: float | None = context.time_remaining()
     if remaining_s is None:
         return CALL_S
-    return min(max(remaining_s - ANSWER_MARGIN_S, 0.001), CALL_MAX_S)
+    answer_s = min(max(remaining_s * ANSWER_SHARE, ANSWER_MIN_S), ANSWER_MAX_S)
+    return min(max(remaining_s - answer_s, 0.001), CALL_MAX_S)
 
 
 def check_count(items: Sized, context: CallContext) -> None:

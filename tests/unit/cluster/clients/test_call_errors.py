@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any, NoReturn
 
 import grpc
@@ -9,7 +10,7 @@ import pytest
 
 from quorate import Refused, Unavailable, consensus
 from quorate.cluster.rpc.caller_errors import error_of_code
-from quorate.cluster.server.call_errors import answer
+from quorate.cluster.server.call_errors import answer, left_s
 
 pytestmark = pytest.mark.unit
 
@@ -45,3 +46,8 @@ def test_a_client_tries_another_node_unless_its_request_is_wrong(
 
     with pytest.raises(seen, match="a member is not connected"):
         answer(Context(), work)
+
+
+@pytest.mark.parametrize(("remaining_s", "spent_s"), [(0.1, 0.05), (2.0, 1.5), (30.0, 29.5)])
+def test_a_node_leaves_time_for_its_answer_to_arrive(remaining_s, spent_s):
+    assert left_s(SimpleNamespace(time_remaining=lambda: remaining_s)) == pytest.approx(spent_s)
