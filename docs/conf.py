@@ -22,6 +22,7 @@ navigation = {
         "Getting started": ["Overview </README>", "install", "tutorial", "comparison", "glossary"],
         "Using Quorate": [
             "use/handlers",
+            "use/runs",
             "use/typed-arguments",
             "use/batch-handlers",
             "use/models",

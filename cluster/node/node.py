@@ -231,7 +231,7 @@ class Node(NodeApi):
         The node starts no more tasks, hands its partitions over to the other nodes, and lets running tasks finish.
 
         Args:
-            grace_s: Seconds that running tasks get to finish.
+            grace_s: Seconds that running tasks get to finish or clean up, as for `Executor.stop`.
             after_tasks: Called when no task is running any more. Until it returns, the node still accepts submits and
                 queries, so stop any server that the tasks use here.
         """

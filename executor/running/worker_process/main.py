@@ -64,6 +64,8 @@ def main(spec: WorkerSpec) -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _ignore_signal)
     faulthandler.enable()  # if C code crashes the process, the stacks go to the real stderr
+    if not os.environ.get("PYTHONBREAKPOINT"):
+        sys.breakpointhook = _refuse_breakpoint
     data, control = socket.socket(fileno=spec.data_fd), socket.socket(fileno=spec.control_fd)
     for each in (data, control):
         each.set_inheritable(False)
@@ -159,6 +161,10 @@ def _run_stop_hooks(wait_for: Callable[[Any], object]) -> None:
         except BaseException:
             print(f"stop hook {qualified_name(hook)} failed:", file=sys.stderr)
             traceback.print_exc()
+
+
+def _refuse_breakpoint(*args: object, **kwargs: object) -> None:
+    raise RuntimeError("breakpoint() needs a terminal, which a worker lacks; run the handler with quorate.testing")
 
 
 def _ignore_signal(number: int, frame: FrameType | None) -> None:
