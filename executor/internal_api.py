@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from quorate.executor.retries import MISFIT as MISFIT
     from quorate.executor.retries import SETBACK_RULES as SETBACK_RULES
     from quorate.executor.retries import class_names as class_names
+    from quorate.executor.retries import retry_later_in as retry_later_in
     from quorate.executor.retries import stored_name as stored_name
     from quorate.executor.running.remote_workers.access import Access as Access
     from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE as CLIENT_KEEPALIVE
@@ -113,7 +114,16 @@ _NAMES = {  # module -> the names that it provides
     "handlers.parameters": ("misfit", "takes_by_name"),
     "handlers.plugins.plugin_directory": ("PluginDirectory",),
     "handlers.registry": ("qualified_name", "registered", "set_time_limit"),
-    "retries": ("ATTEMPTS_MAX", "DEATHS", "FREE_RULES", "MISFIT", "SETBACK_RULES", "class_names", "stored_name"),
+    "retries": (
+        "ATTEMPTS_MAX",
+        "DEATHS",
+        "FREE_RULES",
+        "MISFIT",
+        "SETBACK_RULES",
+        "class_names",
+        "retry_later_in",
+        "stored_name",
+    ),
     "running.remote_workers.access": ("Access",),
     "running.remote_workers.keepalive": ("CLIENT_KEEPALIVE", "SERVER_KEEPALIVE"),
     "running.remote_workers.renewed_credentials": ("RenewedCredentials",),

@@ -6,7 +6,8 @@ Delays have full jitter, so that tasks that failed together are not retried toge
 
 `decide` runs outside the workers, in a process that does not import user code. It therefore receives a `Fault` instead
 of the exception. `Fault.classes` has the names of the exception's class and its bases, most specific first, and the
-first name that has a rule selects that rule.
+first name that has a rule selects that rule. For an exception group, the worker adds the classes of the exception that
+`deciding_error` picks.
 
 In three cases, a task is retried without using up the policy's attempts:
 
@@ -25,10 +26,11 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
-from quorate.executor.errors import HandlerError, TaskDied, TaskTimedOut, TimeLimitExceeded
+from quorate.executor.errors import HandlerError, RetryLater, TaskDied, TaskTimedOut, TimeLimitExceeded
 from quorate.executor.values.encoding.fields import from_fields, to_fields
 from quorate.executor.values.task import Fault, Outcome, Status
 
@@ -60,6 +62,32 @@ def class_names(kind: type[BaseException]) -> tuple[str, ...]:
         for each in kind.__mro__
         if each not in (BaseException, object)
     )
+
+
+def deciding_error(error: BaseException, policy: Retry | None) -> BaseException:
+    """Return the exception of a group, which may be nested, that decides the retry. Any other error is returned as is.
+
+    An exception that is never retried comes first, then the one whose rule allows the fewest attempts, and last the
+    `RetryLater` with the longest delay.
+    """
+    if not isinstance(error, BaseExceptionGroup):
+        return error
+
+    def rank(each: BaseException) -> tuple[bool, float]:
+        if isinstance(each, RetryLater):
+            return True, -each.after_s
+        rule = None if policy is None else policy.rule(class_names(type(each)))[1]
+        return False, 0 if rule is None else rule.max_attempts
+
+    return min((deciding_error(each, policy) for each in error.exceptions), key=rank)
+
+
+def retry_later_in(error: BaseException) -> RetryLater | None:
+    """Return the request if `error` is a `RetryLater`, or a group of nothing else."""
+    with suppress(Exception):  # such as a `RecursionError`, or a subclass that lacks `after_s`
+        if isinstance(found := deciding_error(error, None), RetryLater):
+            return found
+    return None
 
 
 def stored_name(name: str) -> str:

@@ -24,8 +24,8 @@ from quorate.cluster.django_tasks.results import (
     set_running,
     signing_secrets,
 )
-from quorate.executor import Context, RetryLater, encode_arguments, encode_value
-from quorate.executor.internal_api import TRACEBACK_CHARS_MAX, utf8_safe
+from quorate.executor import Context, encode_arguments, encode_value
+from quorate.executor.internal_api import TRACEBACK_CHARS_MAX, retry_later_in, utf8_safe
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,9 +74,9 @@ class TaskRun:
         api.signals.task_started.send(**self._signal_kwargs)
         try:
             self._returned(self._function(*self._args, **self._kwargs))
-        except RetryLater:  # the task asks to run again later, so it has neither failed nor finished
-            raise
         except Exception as error:
+            if retry_later_in(error) is not None:  # the task will run again, so it has neither failed nor finished
+                raise
             self._failed(error)
             # Sent inside the `except` block, so that Django logs the exception.
             api.signals.task_finished.send_robust(**self._signal_kwargs)
@@ -92,9 +92,9 @@ class TaskRun:
         send_finished = sync_to_async(api.signals.task_finished.send_robust)
         try:
             self._returned(await self._function(*self._args, **self._kwargs))
-        except RetryLater:
-            raise
         except Exception as error:
+            if retry_later_in(error) is not None:
+                raise
             self._failed(error)
             await send_finished(**self._signal_kwargs)
             if not self._has_returned:

@@ -25,7 +25,7 @@ from quorate.cluster.celery.running.request import Request, running
 from quorate.cluster.celery.running.retry_rules import Backoff, backoff_s
 from quorate.cluster.celery.signaling import signals
 from quorate.executor import RetryLater, ShutdownInterrupt, TaskCancelled, TimeLimitExceeded
-from quorate.executor.internal_api import running_to_end
+from quorate.executor.internal_api import retry_later_in, running_to_end
 
 _log = logging.getLogger("celery.app.trace")
 
@@ -132,7 +132,7 @@ class _Attempt:
     def failed(self, error: BaseException) -> None:
         """Call the retry or failure hooks, and always raise. Call this in the `except` block that caught `error`."""
         final = self._apply_autoretry(error)
-        final = self._resolve_retries(final) or final
+        final = self._resolve_retries(final) or retry_later_in(final) or final
         if isinstance(final, RetryLater):
             self._retry(final)
         if not isinstance(final, Ignore | Reject):

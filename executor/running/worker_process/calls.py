@@ -38,7 +38,7 @@ from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.handlers.hooks import around_hooks
 from quorate.executor.handlers.parameter_types import ParameterTypes
 from quorate.executor.handlers.registry import RegisteredHandler
-from quorate.executor.retries import MISFIT, class_names
+from quorate.executor.retries import MISFIT, Retry, class_names, deciding_error
 from quorate.executor.running.ipc.task_fields import ARGUMENTS
 from quorate.executor.running.worker_process.check_call import check_as_handler
 from quorate.executor.running.worker_process.django_connections import closing_connections
@@ -324,18 +324,23 @@ def describe_failure(
     if why is not None:  # the node knows whether the cause was a shutdown
         return Status.CANCELLED, f"the task of handler {name!r} was cancelled", _trace(error), None
     hint = call.types.hint(error) if call is not None else ""
-    return Status.FAILED, _error_text(_message(error) + hint), _trace(error), _fault(error)
+    policy = None if call is None else call.registered.declaration.retry
+    return Status.FAILED, _error_text(_message(error) + hint), _trace(error), _fault(error, policy)
 
 
-def _fault(error: BaseException) -> Fault:
+def _fault(error: BaseException, policy: Retry | None) -> Fault:
     """Describe the error for the retry policy, or return an empty `Fault` if inspecting it raises."""
     if isinstance(error, ForeignError):
         classes = tuple(map(utf8_safe, error.classes[:CLASSES_MAX]))
         return Fault(classes, error.after_s, error.is_final)
     try:
-        classes = tuple(map(utf8_safe, class_names(type(error))[:CLASSES_MAX]))
-        if isinstance(error, RetryLater):
-            return Fault(classes, float(error.after_s), next_arguments=error.next_arguments)
+        cause = deciding_error(error, policy)
+        names = class_names(type(cause))
+        if cause is not error:  # a rule for the group's own class comes first, but not one for `Exception`
+            names = (*(name for name in class_names(type(error)) if name not in names), *names)
+        classes = tuple(map(utf8_safe, names[:CLASSES_MAX]))
+        if isinstance(cause, RetryLater):
+            return Fault(classes, float(cause.after_s), next_arguments=cause.next_arguments)
         return Fault(classes)
     except BaseException:
         return Fault()

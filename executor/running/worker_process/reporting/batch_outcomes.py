@@ -7,8 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.executor.errors import RetryLater
-from quorate.executor.retries import as_shared
+from quorate.executor.retries import as_shared, retry_later_in
 from quorate.executor.running.worker_process.calls import (
     NO_ARGUMENTS,
     HandlerCall,
@@ -50,6 +49,6 @@ def failed_call(call: HandlerCall, error: BaseException, why: Interrupt | None, 
     """
     status, text, trace, fault = describe_failure(call.handler, call, error, NO_ARGUMENTS, why)
     outcome = Outcome(seq=0, key=0, status=status, error=text, traceback=trace, fault=fault)
-    is_for_all = isinstance(error, RetryLater) and error.next_arguments is None
+    is_for_all = (later := retry_later_in(error)) is not None and later.next_arguments is None
     is_shared = count > 1 and status is not Status.CANCELLED and not is_for_all
     return as_shared(outcome, count) if is_shared else outcome

@@ -15,12 +15,11 @@ from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context
 from typing import Any
 
-from quorate.executor.errors import RetryLater
 from quorate.executor.handlers.failure import Failure
 from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.handlers.hooks import failure_hooks
 from quorate.executor.handlers.registry import qualified_name
-from quorate.executor.retries import MISFIT
+from quorate.executor.retries import MISFIT, retry_later_in
 from quorate.executor.running.worker_process.django_connections import close_connections
 from quorate.executor.running.worker_process.lazy_results import in_new_loop
 from quorate.executor.running.worker_process.reporting.output import Output
@@ -42,7 +41,7 @@ class FailureReports:
 
     def run_failed(self, task: Sequence[Any], error: BaseException, status: Status, fault: Fault | None) -> None:
         """Report a failed or timed-out run, unless it raised `RetryLater` or had wrong arguments (`MISFIT`)."""
-        is_exempt = isinstance(error, RetryLater) or (fault is not None and fault.classes[:1] == (MISFIT,))
+        is_exempt = retry_later_in(error) is not None or (fault is not None and fault.classes[:1] == (MISFIT,))
         if status in (Status.FAILED, Status.TIMED_OUT) and not is_exempt:
             _, key, attempt, name, *_ = task
             # A check is reported under its handler's name.
