@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from quorate.executor.retries import DEATHS as DEATHS
     from quorate.executor.retries import FREE_RULES as FREE_RULES
     from quorate.executor.retries import MISFIT as MISFIT
+    from quorate.executor.retries import REPEATED as REPEATED
     from quorate.executor.retries import SETBACK_RULES as SETBACK_RULES
     from quorate.executor.retries import class_names as class_names
     from quorate.executor.retries import retry_later_in as retry_later_in
@@ -119,6 +120,7 @@ _NAMES = {  # module -> the names that it provides
         "DEATHS",
         "FREE_RULES",
         "MISFIT",
+        "REPEATED",
         "SETBACK_RULES",
         "class_names",
         "retry_later_in",

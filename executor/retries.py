@@ -14,7 +14,7 @@ In three cases, a task is retried without using up the policy's attempts:
 - The handler raised `RetryLater`, and the policy has no rule for that exception.
 - The arguments do not match the handler's signature. A deployment may be in progress, so the task waits up to an hour
   for a matching version of the handler.
-- The task ran in a batch that failed as a whole, so another task may have been the cause.
+- The task ran in a batch that failed as a whole, so another task or a passing fault may have been the cause.
 
 Retries are on by default, because most failures are brief outages of other services, and at-least-once delivery permits
 another run anyway. The default policy allows ten attempts in about four minutes on average, so a bug costs ten short
@@ -46,11 +46,15 @@ OWN = ""  # the default rule: the policy's own `max_attempts` and delays
 LATER = "executor.errors.RetryLater"  # the handler asked to run again later
 MISFIT = "executor.errors.WrongArguments"  # the arguments do not match the signature, so the handler was not called
 SHARED = "executor.errors.BatchFailed"  # the task shared the failure of its whole batch
-FREE_RULES = frozenset({LATER, MISFIT, SHARED})  # these rules do not use up the policy's attempts
+REPEATED = "executor.errors.BatchRepeated"  # likewise, but the task runs in a full batch again
+FREE_RULES = frozenset({LATER, MISFIT, SHARED, REPEATED})  # these rules do not use up the policy's attempts
 
 LATER_IMMEDIATE_MAX = 10  # after this many `RetryLater` requests, each delay is at least `LATER_DELAY_MIN_S`
 LATER_DELAY_MIN_S = 1.0
-SHARED_MAX = 2  # after this many failed batches, a task runs alone
+SHARED_MAX = 2  # after this many failures under `SHARED`, a task runs alone
+# A search for a bad task takes 20 calls or more, so a few repeats cost little in comparison. With this many, a service
+# that fails a third of its calls causes a search in one batch of 243.
+REPEATS_MAX = 4
 
 Named = type[BaseException] | str  # an exception class or its name
 
@@ -302,9 +306,10 @@ def decide(
     """
     if fault.is_final:  # no policy can override this
         return GiveUp()
-    # The whole batch failed, perhaps because of another task. Retry immediately, in a smaller batch.
+    # The whole batch failed, perhaps by chance or because of another task. Try full batches first, then smaller ones.
     if is_shared(fault) and failures.get(SHARED, 0) < SHARED_MAX:
-        return Again(after_s=0.0, rule=SHARED)
+        is_repeated = SHARED not in failures and failures.get(REPEATED, 0) < _repeats(policy, fault)
+        return Again(after_s=0.0, rule=REPEATED if is_repeated else SHARED)
     # The arguments do not match the signature. Wait for a matching version, regardless of the handler's policy.
     if MISFIT in fault.classes[:1]:
         count = failures.get(MISFIT, 0) + 1
@@ -326,6 +331,18 @@ def decide(
     if fault.after_s is not None:
         return Again(after_s=min(max(0.0, fault.after_s), AFTER_MAX_S), rule=name)
     return Again(after_s=random() * ceiling_s(rule, count), rule=name)
+
+
+def _repeats(policy: Retry | None, fault: Fault) -> int:
+    """Return how often a failed batch is repeated at full size.
+
+    Only an exception that the policy retries may pass by itself. Crashes and timeouts are too expensive to repeat.
+    """
+    classes = fault.classes[1:]  # without the `SHARED` marker
+    if policy is None or not classes or classes in (_DIED_CLASSES, _TIMED_OUT_CLASSES) or LATER in classes:
+        return 0
+    _, rule = policy.rule(classes)
+    return 0 if rule is None else min(REPEATS_MAX, rule.max_attempts - 1)
 
 
 def _decide_retry_later(after_s: float, count: int) -> Again | GiveUp:

@@ -1,6 +1,6 @@
 """The `batch` option of a handler.
 
-When a whole batch fails, its cause is unknown. Its tasks are therefore retried in smaller batches and then alone, so
+When a whole batch fails, its cause is unknown. Its tasks are repeated, and then retried in smaller batches and alone, so
 that the failure ends up being counted only against a task that fails by itself.
 """
 

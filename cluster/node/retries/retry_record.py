@@ -207,12 +207,12 @@ def _failures(options: Mapping[str, Any]) -> dict[str, int]:
 
 
 def ordinary_failures_of(options: Mapping[str, Any]) -> int:
-    """Return the number of attempts that ended in an ordinary failure of this task alone."""
+    """Return the number of attempts that ended in a failure other than a setback."""
     return sum(count for rule, count in _failures(options).items() if rule not in SETBACK_RULES)
 
 
 def setbacks_of(options: Mapping[str, Any]) -> int:
-    """Return the number of attempts whose worker process died, or whose whole batch failed."""
+    """Return the number of attempts whose worker process died, or whose batch failed and was split."""
     return sum(count for rule, count in _failures(options).items() if rule in SETBACK_RULES)
 
 

@@ -1,7 +1,8 @@
 """Tells an outage of a batch handler's service from a bad task, so that the outage does not break up the backlog.
 
-The tasks of a failed call are retried in smaller batches. One bad task therefore fails at most two calls with several
-tasks. If more fail in a row, the service is probably down, and every further call would only shrink more batches.
+The tasks of a call that keeps failing are retried in smaller batches. If more than two calls with several tasks fail in
+a row, the service is probably down, and further calls would only shrink more batches. A bad task can cause this too if
+the handler has no other work, but then the first call with another task corrects the mistake.
 
 During such an *outage*, the handler is called with one task at a time, at a falling rate. The failure of that task is
 its own, and shrinks no batch. The first success ends the outage.

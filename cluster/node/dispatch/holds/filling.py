@@ -20,12 +20,12 @@ from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import NodeState
 from quorate.cluster.node.dispatch.subqueue import Subqueue
-from quorate.cluster.node.retries.retry_record import setbacks_of
+from quorate.cluster.node.retries.retry_record import failures_of, setbacks_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason
-from quorate.executor.internal_api import CALL_BYTES_MAX
+from quorate.executor.internal_api import CALL_BYTES_MAX, REPEATED
 
 GATHER_GAP_S = 0.1
 
@@ -143,7 +143,7 @@ class Filling(Hold):
             return
         batch.queues[queue] = tasks, size_bytes
         waited_s = max((wall_ms - each.since_ms for each in subqueues), default=0) / 1000
-        due_s = now if any(map(_has_setbacks, subqueues)) else now + hold_s - max(0.0, waited_s)
+        due_s = now if any(map(_is_from_failed_call, subqueues)) else now + hold_s - max(0.0, waited_s)
         if due_s < batch.due_s - GATHER_GAP_S / 10:  # the two clocks are read at slightly different times
             batch.due_s = due_s
             heappush(self._deadlines, (due_s, (queue.handler, queue.kind)))
@@ -154,8 +154,9 @@ class Filling(Hold):
         self._index.woken |= dict.fromkeys(queues)
 
 
-def _has_setbacks(subqueue: Subqueue) -> bool:
-    """Return whether the first task comes from a failed call. It runs in a smaller batch, so waiting would not help."""
+def _is_from_failed_call(subqueue: Subqueue) -> bool:
+    """Return whether the first task comes from a failed call. Such a task has already waited for its batch to fill."""
     with suppress(RecordError):
-        return setbacks_of(decode_envelope(subqueue.first_body()).options) > 0
+        envelope = decode_envelope(subqueue.first_body())
+        return setbacks_of(envelope.options) > 0 or REPEATED in failures_of(envelope)
     return False

@@ -15,7 +15,7 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.executor import Batch
-from quorate.executor.retries import SHARED
+from quorate.executor.retries import REPEATED, SHARED
 from tests.dispatch.one_node import Capacity, OneNode, only
 
 pytestmark = pytest.mark.unit
@@ -66,8 +66,9 @@ def test_a_batch_is_full_at_the_size_limit_of_a_call(node: OneNode) -> None:
     assert delivered(node.dispatch(100)) == 9
 
 
-def test_the_tasks_of_a_failed_call_do_not_wait_again(node: OneNode) -> None:
-    retry = Envelope(handler="bulk", arguments=b"", after=1, options={FAILURES: {SHARED: 1}})
+@pytest.mark.parametrize("rule", [SHARED, REPEATED])
+def test_the_tasks_of_a_failed_call_do_not_wait_again(node: OneNode, rule: str) -> None:
+    retry = Envelope(handler="bulk", arguments=b"", after=1, options={FAILURES: {rule: 1}})
     node.append([(encode_key(1), header_of(BULK) + encode_envelope(retry))])
     assert delivered(node.dispatch(100)) == 1
 

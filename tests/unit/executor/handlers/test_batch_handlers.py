@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import random
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -10,8 +12,8 @@ from typing import Any
 import pytest
 
 from quorate import Batch, Call, Handler, HandlerError, Retry, TaskState, handler, testing
-from quorate.executor import Again, GiveUp, Outcome, Status, decide, fault_of
-from quorate.executor.retries import SHARED, SHARED_MAX, as_shared
+from quorate.executor import Again, Fault, GiveUp, Outcome, Status, decide, fault_of
+from quorate.executor.retries import REPEATED, REPEATS_MAX, SHARED, SHARED_MAX, as_shared
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 
@@ -66,6 +68,45 @@ def test_a_failed_batch_is_retried_outside_the_policy_but_not_forever(policy: Re
     assert isinstance(decide(policy, fault, {SHARED: SHARED_MAX}, lambda: 1.0), GiveUp)
 
 
+@pytest.mark.parametrize(
+    ("policy", "status", "repeats"),
+    [
+        (Retry(), Status.FAILED, REPEATS_MAX),
+        (Retry(on={OSError: Retry(max_attempts=2)}), Status.FAILED, 1),
+        (Retry(never=(OSError,)), Status.FAILED, 0),
+        (None, Status.FAILED, 0),
+        (Retry(), Status.DIED, 0),
+        (Retry(), Status.TIMED_OUT, 0),
+    ],
+)
+def test_a_batch_is_repeated_before_it_is_split_if_its_error_may_pass(
+    policy: Retry | None, status: Status, repeats: int
+) -> None:
+    fault = fault_of(as_shared(Outcome(1, 1, status, error="", fault=Fault(("builtins.OSError",))), 2))
+    rules: list[str] = []
+    for _ in range(repeats + SHARED_MAX):
+        decision = decide(policy, fault, Counter(rules), lambda: 1.0)
+        assert isinstance(decision, Again)
+        rules.append(decision.rule)
+    assert rules == [REPEATED] * repeats + [SHARED] * SHARED_MAX
+
+
+def test_a_service_that_fails_at_random_does_not_break_up_the_batches() -> None:
+    chance, sizes = random.Random(1), []
+
+    @handler(name="flaky_batch", batch=Batch(size=25))
+    def send(calls: list[Call]) -> None:
+        sizes.append(len(calls))
+        if chance.random() < 1 / 3:
+            raise ConnectionError("reset")
+
+    with testing.MemoryClient() as client:
+        tasks = client.submit_many("flaky_batch", [()] * 500)
+        client.run_all()
+        assert {task.status().state for task in tasks} == {TaskState.DONE}
+    assert len(sizes) <= 2 * 20
+
+
 def test_a_handler_can_be_called_directly(log: Path) -> None:
     assert batch_handlers.batched([Call((str(log), "ok"), {"unit": "C"})]) == [[1, "ok", {"unit": "C"}]]
 
@@ -90,7 +131,9 @@ def test_recorded_tasks_run_in_batches(log: Path) -> None:
     assert [len(call) for call in calls_in(log)] == [SIZE, 2]
 
 
-@pytest.mark.parametrize(("deed", "sizes"), [("raise", [SIZE, 3, 1, 1]), ("omit", [SIZE, 3, 1]), ("reject", [SIZE, 1])])
+@pytest.mark.parametrize(
+    ("deed", "sizes"), [("raise", [SIZE, SIZE, 3, 1, 1]), ("omit", [SIZE, 3, 1]), ("reject", [SIZE, 1])]
+)
 def test_one_bad_task_fails_alone(log: Path, deed: str, sizes: list[int]) -> None:
     assert run_all("batched", log, [deed, *OTHERS]) == [TaskState.DEAD, *[TaskState.DONE] * len(OTHERS)]
     bad = calls_in(log)[0][0]
