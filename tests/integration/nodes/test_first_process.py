@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import signal
 import subprocess
 import sys
 import time
+from pathlib import Path
 
 import psutil
 import pytest
@@ -32,6 +34,19 @@ assert os.getpid() == 1
 os.register_at_fork({when}=lambda: os.kill(1, signal.SIGTERM))
 fork_if_pid_1()
 time.sleep(10)
+"""
+KILLED_WITH_A_WILL = """
+import os, sys
+from quorate.cluster.cli.first_process import fork_if_pid_1
+
+fork_if_pid_1()
+from quorate.executor import Executor
+
+executor = Executor()
+executor.start()
+executor.last_will(["sh", "-c", 'sleep 0.5; touch "$0"', sys.argv[1]])
+executor.sources()  # returns once the executor has passed the will on
+os.kill(os.getpid(), 9)
 """
 
 
@@ -61,3 +76,11 @@ def test_pid_1_reaps_orphans_and_forwards_signals_and_the_exit_code(inside: list
             time.sleep(0.05)
         first.send_signal(signal.SIGTERM)
         assert container.wait(10) == 7
+
+
+@pytest.mark.parametrize("is_pid_1", [True, False])
+def test_the_last_will_has_run_when_the_first_process_exits(inside: list[str], tmp_path: Path, is_pid_1: bool) -> None:
+    command = [*(inside if is_pid_1 else []), sys.executable, "-c", KILLED_WITH_A_WILL, str(tmp_path / "will")]
+    environment = os.environ | ({} if is_pid_1 else {"QUORATE_INIT": "1"})
+    assert subprocess.run(command, env=environment, check=False).returncode == 128 + signal.SIGKILL
+    assert (tmp_path / "will").exists()

@@ -14,6 +14,7 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
+from quorate.cluster.cli.first_process import INIT_VARIABLE
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_MAX
@@ -76,6 +77,10 @@ def test_a_worker_that_runs_out_of_memory_does_not_stop_its_node() -> None:
     assert int(options()["--worker-memory-mb"]) * 1_000_000 <= (1 - MEMORY_SHARE_MAX) * limit_bytes
     assert "OOMPolicy=continue" in (FOLDER / "quorate.service").read_text().splitlines()
     assert "worker_memory_mb" in read_settings(FOLDER / "node.toml", KNOWN, SWITCHES)
+
+
+def test_the_unit_lets_the_last_will_run() -> None:
+    assert f"Environment={INIT_VARIABLE}=1" in (FOLDER / "quorate.service").read_text().splitlines()
 
 
 def test_systemd_takes_the_unit(tmp_path: Path) -> None:
