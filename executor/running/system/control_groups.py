@@ -20,18 +20,21 @@ _UNLIMITED_BYTES = 1 << 62  # cgroup v1 reports "no limit" as a number above thi
 class _MemoryFiles:
     """The names of the files that hold the memory limits and usage in one cgroup version.
 
-    `cached` and `anonymous` are fields of `memory.stat`: the reclaimable file pages, and the processes' own pages.
+    The others are fields of `memory.stat`. `cached` is the reclaimable file pages. `held` is the processes' own pages,
+    and shared memory, which includes the files in a tmpfs.
     """
 
     limits: tuple[str, ...]
     used: str
     cached: str
-    anonymous: str
+    held: tuple[str, ...]
 
 
-_V1 = _MemoryFiles(("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file", "total_rss")
+_V1 = _MemoryFiles(
+    ("memory.limit_in_bytes",), "memory.usage_in_bytes", "total_inactive_file", ("total_rss", "total_shmem")
+)
 # Above `memory.high`, the group is throttled.
-_V2 = _MemoryFiles(("memory.max", "memory.high"), "memory.current", "inactive_file", "anon")
+_V2 = _MemoryFiles(("memory.max", "memory.high"), "memory.current", "inactive_file", ("anon", "shmem"))
 
 
 class ControlGroups:
@@ -87,12 +90,12 @@ class ControlGroups:
             if limit is not None and (used := _read_fields(directory / files.used)):
                 yield int(used[0]) - _memory_stat(directory, files.cached), limit
 
-    def own_anonymous_bytes(self) -> int:
-        """Return the anonymous memory of all processes in this process's own group, or 0 if that group has no limit."""
+    def own_held_bytes(self) -> int:
+        """Return the anonymous and shared memory of this process's own group, or 0 if that group has no limit."""
         for version in (_V2, _V1):
             own = next((directory for directory, files in self._memory_directories if files is version), None)
             if own is not None and _memory_limit(own, version) is not None:
-                return _memory_stat(own, version.anonymous)
+                return sum(_memory_stat(own, name) for name in version.held)
         return 0
 
     def cpu_pressure_file(self) -> Path | None:

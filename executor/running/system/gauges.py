@@ -35,12 +35,14 @@ class Gauges:
 
         Of all limits, the one with the largest share in use is returned. Usage is the smaller of two values: the
         processes' total RSS, which counts shared pages repeatedly, and all memory in use, which includes other
-        programs. In a container or service with a limit, all of its processes count, because they are killed together.
+        programs. In a container or service with a limit, all of its processes and its shared memory count, because
+        they are charged to that limit.
+
         If measuring fails, for example without a free file descriptor, the previous value is returned.
         """
         with suppress(OSError, psutil.Error):
             rss_bytes = runners_bytes + psutil.Process().memory_info().rss
-            own_bytes = max(rss_bytes, self._groups.own_anonymous_bytes())
+            own_bytes = max(rss_bytes, self._groups.own_held_bytes())
             machine = psutil.virtual_memory()
             limits = [(machine.total - machine.available, machine.total), *self._groups.memory()]
             limits.append((rss_bytes, (self._memory_mb or 0) << 20))

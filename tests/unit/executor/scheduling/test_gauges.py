@@ -136,6 +136,23 @@ def test_all_processes_of_a_container_count_even_if_they_have_left_the_workers(m
     assert Gauges(machine.seen()).memory(200 * MIB) == (1_800 * MIB, 2_000 * MIB)
 
 
+@pytest.mark.parametrize("version", [1, 2])
+def test_the_shared_memory_of_a_container_counts(machine: Machine, version: int) -> None:
+    if version == 2:
+        machine.groups("0::/")
+        machine.mounts("1 0 0:1 / AT/group rw - cgroup2 cgroup2 rw")
+        stat = f"anon {400 * MIB}\nshmem {1_500 * MIB}"
+        machine.write("group", memory__max=2_000 * MIB, memory__current=1_950 * MIB, memory__stat=stat)
+    else:
+        machine.groups("4:memory:/")
+        machine.mounts("1 0 0:1 / AT/group rw - cgroup cgroup rw,memory")
+        stat = f"total_rss {400 * MIB}\ntotal_shmem {1_500 * MIB}"
+        machine.write(
+            "group", memory__limit_in_bytes=2_000 * MIB, memory__usage_in_bytes=1_950 * MIB, memory__stat=stat
+        )
+    assert Gauges(machine.seen()).memory(200 * MIB) == (1_900 * MIB, 2_000 * MIB)
+
+
 def test_the_users_memory_limit_applies_to_the_executors_own_processes(tmp_path: Path) -> None:
     used_bytes, limit_bytes = Gauges(ControlGroups(tmp_path), memory_mb=1_000).memory(900 * MIB)
     assert (used_bytes > 900 * MIB, limit_bytes) == (True, 1_000 * MIB)
