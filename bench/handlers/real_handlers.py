@@ -1,7 +1,7 @@
 """Handlers that do real work.
 
-Each takes the URL to call, and the file in which it logs one byte when it starts and one when it ends. Only `infer`
-has an option, because it loads a model.
+Each takes the URL to call, and the file in which it logs one byte when it starts and one when it ends. Only those
+that load a model have a fixed concurrency.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from quorate import executor
 STARTED, SUCCEEDED, FAILED = b"s", b"+", b"-"
 TIMEOUT_S = 3.0
 PROGRAM_MB = 300
+WORKING_MB = 400
 MODEL = bytearray()
 
 Function = TypeVar("Function", bound=Callable[..., Any])
@@ -91,6 +92,16 @@ async def call_dropping(url: str, log: str) -> None:
 
 
 @handler()
+async def call_with_httpx(url: str, log: str) -> None:
+    """Open a client for each task, which blocks the event loop while it loads the trusted certificates."""
+    import httpx  # imported late, so that the other workloads do not pay for it
+
+    with logged(log):
+        async with httpx.AsyncClient(timeout=None, trust_env=False) as client:
+            await client.get(url)
+
+
+@handler()
 def call_blocking(url: str, log: str) -> None:
     with logged(log):
         fetch(url)
@@ -126,6 +137,14 @@ def infer(url: str, log: str) -> None:
     """Wait for the service as for a GPU."""
     assert MODEL
     call_blocking(url, log)
+
+
+@handler(concurrency=1, setup=load_model)
+def infer_large(url: str, log: str) -> None:
+    """Like `infer`, but use and free `WORKING_MB` of memory."""
+    working = b"x" * (WORKING_MB << 20)
+    infer(url, log)
+    del working
 
 
 @handler()

@@ -44,6 +44,9 @@ class Workload:
 WORKLOADS = {
     "scraper": Workload("scrape", "pages", (256, 128), tasks=10_000, mixed_size=70),
     "uneven_calls": Workload("call_uneven", "uneven", (256, 128), tasks=3_000, mixed_size=70, seconds=40),
+    "httpx_client": Workload(
+        "call_with_httpx", "uneven", (256, 128), tasks=3_000, mixed_size=0, seconds=40, needs_machine=True
+    ),
     "slow_threads": Workload("call_in_thread", "slow", (256, 128), tasks=2_000, mixed_size=256, seconds=40),
     "long_tail": Workload("call_blocking", "long_tail", (64, 32), tasks=6_000, mixed_size=22),
     "queueing_service": Workload(
@@ -60,4 +63,5 @@ WORKLOADS = {
     "blas": Workload("multiply", "", (CORES, 1), tasks=1_000 * CORES, mixed_size=1, seconds=25, needs_machine=True),
     "memory": Workload("hold_memory", "", (PROGRAMS_MAX,), tasks=1_000, mixed_size=20, seconds=40, needs_machine=True),
     "model": Workload("infer", "even", (1,), tasks=300, mixed_size=1, running_max=1),
+    "large_model": Workload("infer_large", "even", (1,), tasks=300, mixed_size=0, needs_machine=True, running_max=1),
 }

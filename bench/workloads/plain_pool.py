@@ -42,7 +42,7 @@ def run_pool(name: str, size: int, url: str, log: str) -> None:
     if inspect.iscoroutinefunction(function):
         timeout_s = real_handlers.TIMEOUT_S if function in (real_handlers.scrape, real_handlers.call_hanging) else None
         asyncio.run(repeat_concurrently(call, size, timeout_s))
-    if function is real_handlers.infer:
+    if function in (real_handlers.infer, real_handlers.infer_large):
         real_handlers.load_model()
     worker = (
         threading.Thread if function is real_handlers.call_in_thread else multiprocessing.get_context("fork").Process
