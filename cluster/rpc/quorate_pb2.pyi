@@ -432,8 +432,15 @@ class MachineRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class MachineResponse(_message.Message):
-    __slots__ = ("node", "version", "python", "now_ms", "data_dir", "disk_free_bytes", "disk_bytes", "descriptors", "descriptors_max", "memory_bytes", "memory_max_bytes", "cores", "shared", "certificate_ends", "kafka_trouble", "topics", "sources")
+    __slots__ = ("node", "version", "python", "now_ms", "data_dir", "disk_free_bytes", "disk_bytes", "descriptors", "descriptors_max", "memory_bytes", "memory_max_bytes", "cores", "shared", "certificate_ends", "kafka_trouble", "topics", "sources", "adjustments")
     class SharedEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    class AdjustmentsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
         VALUE_FIELD_NUMBER: _ClassVar[int]
@@ -457,6 +464,7 @@ class MachineResponse(_message.Message):
     KAFKA_TROUBLE_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
+    ADJUSTMENTS_FIELD_NUMBER: _ClassVar[int]
     node: str
     version: str
     python: str
@@ -474,7 +482,8 @@ class MachineResponse(_message.Message):
     kafka_trouble: str
     topics: _containers.RepeatedScalarFieldContainer[str]
     sources: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, node: _Optional[str] = ..., version: _Optional[str] = ..., python: _Optional[str] = ..., now_ms: _Optional[int] = ..., data_dir: _Optional[str] = ..., disk_free_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., descriptors: _Optional[int] = ..., descriptors_max: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_max_bytes: _Optional[int] = ..., cores: _Optional[float] = ..., shared: _Optional[_Mapping[str, str]] = ..., certificate_ends: _Optional[str] = ..., kafka_trouble: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[str]] = ...) -> None: ...
+    adjustments: _containers.ScalarMap[str, str]
+    def __init__(self, node: _Optional[str] = ..., version: _Optional[str] = ..., python: _Optional[str] = ..., now_ms: _Optional[int] = ..., data_dir: _Optional[str] = ..., disk_free_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., descriptors: _Optional[int] = ..., descriptors_max: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., memory_max_bytes: _Optional[int] = ..., cores: _Optional[float] = ..., shared: _Optional[_Mapping[str, str]] = ..., certificate_ends: _Optional[str] = ..., kafka_trouble: _Optional[str] = ..., topics: _Optional[_Iterable[str]] = ..., sources: _Optional[_Iterable[str]] = ..., adjustments: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class LanesRequest(_message.Message):
     __slots__ = ("with_reasons",)

@@ -27,6 +27,7 @@ from quorate.executor.running.runners.messages import (
     WorkerReady,
 )
 from quorate.executor.running.runners.runner import Runner
+from quorate.executor.running.worker_process.process_tree import resident_bytes
 from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.task import Progress
@@ -64,7 +65,7 @@ class MessageDispatch:
                 )
             case TasksAbandoned(rows=rows):
                 if self._outcomes.abandoned(runner_number, rows, now, can_be_killed=runner.can_be_killed):
-                    self._scheduler.retire(runner_number, WHY_RETIRED, now)
+                    self._scheduler.retire(runner_number, WHY_RETIRED, now, advice="let tasks stop when interrupted")
             case AbandonedStopped(numbers=numbers):
                 self._outcomes.abandoned_stopped(runner_number, numbers, now)
             case TasksRecalled(numbers=numbers):  # the runner gave them back without starting them
@@ -88,3 +89,5 @@ class MessageDispatch:
                 runner.refusal = why
             case _:
                 assert_never(message)
+        if runner.pid and runner.is_ready and self._scheduler.needs_memory_reading(runner_number):
+            self._scheduler.memory_read(runner_number, resident_bytes(runner.pid), now)

@@ -220,6 +220,7 @@ class OwnerCommands:
             asked=self._outcomes.finished_checks,
             adaptive_limits={name: limit for name, usage in usages.items() if (limit := usage.adaptive_limit)},
             running_s=self._running_s(),
+            adjustments=self._scheduler.view.adjustments(),
         )
 
     def _running_s(self) -> dict[str, float]:

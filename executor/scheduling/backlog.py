@@ -450,7 +450,8 @@ class Backlog:
             pool.is_wanted = pool.is_used = self.needs_runners = True
 
     def _pool_and_lane(self, handler: str, kind: str, *, alone: bool) -> tuple[Pool, Lane]:
-        key = pool_key(self._handlers[handler], self._labels.form(handler, kind, alone=alone))
+        form, is_separate = self._labels.form(handler, kind, alone=alone), self._labels.is_separate(handler, kind)
+        key = pool_key(self._handlers[handler], form, is_separate=is_separate)
         return self.pools[key], self._labels.lane(handler, kind)
 
     def _is_unknown(self, queue: HandlerQueue) -> bool:

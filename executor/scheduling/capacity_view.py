@@ -28,6 +28,7 @@ from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED, HandlerQu
 from quorate.executor.scheduling.lanes.handler_use import BURST_S
 from quorate.executor.scheduling.pools.own_pools import pool_key
 from quorate.executor.scheduling.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
+from quorate.executor.scheduling.pools.replacements import Replacements
 from quorate.executor.scheduling.pools.runner_load import RunnerState
 from quorate.executor.values.stats import Bottleneck, Obstacle, ObstacleKind
 from quorate.executor.values.task import Form, Lane, Task
@@ -46,7 +47,10 @@ class CapacityView:
         revision: Incremented by the scheduler whenever handlers, labels or limits change.
     """
 
-    def __init__(self, labels: Labels, handlers: Mapping[str, Handler], backlog: Backlog) -> None:
+    def __init__(
+        self, labels: Labels, handlers: Mapping[str, Handler], backlog: Backlog, replacements: Replacements
+    ) -> None:
+        self._replacements = replacements
         self.expected: Mapping[HandlerKind, int] = {}
         self.revision = 0
         self._labels, self._handlers, self._backlog = labels, handlers, backlog
@@ -60,7 +64,8 @@ class CapacityView:
         declared = self._handlers.get(handler)
         queue, pool = backlog.locate(handler, kind)
         if declared is not None and pool is None:
-            pool = backlog.pools.get(pool_key(declared, labels.form(handler, kind)))
+            key = pool_key(declared, labels.form(handler, kind), is_separate=labels.is_separate(handler, kind))
+            pool = backlog.pools.get(key)
         if declared is None or pool is None:
             return Profile(handler_kind, None, Lane.CPU_SHORT, blocker=Obstacle(ObstacleKind.NOT_LOADED))
         lane = labels.lane(handler, kind) if queue is None else queue.lane
@@ -96,7 +101,21 @@ class CapacityView:
             burst=None if rate is None else max(1, int(rate * BURST_S)),
             blocker=blocker,
             batch_size=0 if batch is None else batch.size,
+            note=self._replacements.notes.get(handler) or labels.note(handler, kind),
         )
+
+    def adjustments(self) -> dict[str, str]:
+        """Return by handler why the executor has lowered its concurrency or keeps replacing its workers."""
+        found = {}
+        for queue in self._backlog.queues():
+            if note := self._labels.note(queue.handler, queue.kind):
+                found[queue.handler] = note
+        for name, usage in self._backlog.usage_by_handler.items():
+            if limit := usage.adaptive_limit:
+                found[name] = (
+                    f"the handler is limited to {limit.tasks:,} running tasks, because {_why(limit.bottleneck)}"
+                )
+        return found | self._replacements.notes
 
     def _rate_kind(self, declared: Handler, rate: float) -> ObstacleKind:
         """Return which of a handler's rate limits has the value `rate`."""
@@ -224,7 +243,11 @@ class CapacityView:
 
 @lru_cache(1000)
 def _adaptive(tasks: int, bottleneck: Bottleneck) -> Obstacle:
-    return Obstacle(ObstacleKind.ADAPTIVE_LIMIT, tasks, bottleneck.why)
+    return Obstacle(ObstacleKind.ADAPTIVE_LIMIT, tasks, _why(bottleneck))
+
+
+def _why(bottleneck: Bottleneck) -> str:
+    return f"{bottleneck.why}: declare `concurrency` to override the limit"
 
 
 def _pool_state(pool: Pool) -> PoolState:

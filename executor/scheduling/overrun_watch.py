@@ -12,8 +12,8 @@ The reactions are:
   *recalled*: taken back to run elsewhere.
 - If a task has a process to itself and is still running `HARD_AFTER_S` after its timeout, the process is killed.
 - A task that has had a process to itself for `WATCH_AFTER_S` shows whether its handler computes or waits.
-- A coroutine that blocks its event loop moves its handler out of the loop. The process is killed only at the task's
-  hard timeout or after `BLOCKED_S_MAX`, because that ends all other tasks in the loop too.
+- A coroutine that blocks its event loop moves its handler to the separate loops, or from there to processes. The
+  process is killed only at the task's hard timeout or after `BLOCKED_S_MAX`, because that ends all its other tasks too.
 
 This module only decides: it appends instructions to the list `out`, and the executor carries them out.
 """
@@ -75,10 +75,10 @@ class OverrunWatch:
             self._recall(runner, stuck)
         return changes
 
-    def inspect_heartbeat(self, runner: RunnerLoad, stuck: int, now: float) -> list[Label]:
+    def inspect_heartbeat(self, pool: Pool, runner: RunnerLoad, stuck: int, now: float) -> list[Label]:
         """Return the labels that a heartbeat changes. `stuck` is the task that blocks the event loop, or 0."""
         if stuck:
-            return self._blocks_loop(runner, stuck, now)
+            return self._blocks_loop(pool, runner, stuck, now)
         runner.blocked_since_s = None
         if not runner.form.is_single or not runner.batches or runner.busy_cores is None:
             return []
@@ -87,7 +87,7 @@ class OverrunWatch:
             return []
         return self._labels.watched(batch.queue.handler, batch.queue.kind, runner.busy_cores, now)
 
-    def _blocks_loop(self, runner: RunnerLoad, number: int, now: float) -> list[Label]:
+    def _blocks_loop(self, pool: Pool, runner: RunnerLoad, number: int, now: float) -> list[Label]:
         """React to a blocked event loop. `number` matches no task if the runner cannot tell which one blocks it."""
         batch = runner.find(number)
         if runner.blocked_since_s is None:
@@ -104,7 +104,9 @@ class OverrunWatch:
                 self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
             else:
                 self._out.append(Kill(runner=runner.number, number=number, status=Status.TIMED_OUT, why=why))
-        return [] if batch is None else self._labels.blocked_loop(batch.queue.handler, batch.queue.kind, now)
+        if batch is None:
+            return []
+        return self._labels.blocked_loop(batch.queue.handler, batch.queue.kind, now, is_separate=pool.is_separate)
 
     def _overran(self, pool: Pool, runner: RunnerLoad, batch: Batch, running_s: float, now: float) -> list[Label]:
         """Reclassify a running batch as long, and return the labels that changed as a result."""

@@ -93,7 +93,7 @@ class Scheduler:
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
         self._sender.uses_admission = uses_admission
-        self.view = CapacityView(labels, handlers, self.backlog)
+        self.view = CapacityView(labels, handlers, self.backlog, self._upkeep.replacements)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
         self._program_watch = ProgramWatch(self.backlog, self._upkeep.pressure, self._log, cores=cores)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
@@ -213,16 +213,31 @@ class Scheduler:
         record.busy_cores = busy_cores
         self._program_watch.heartbeat(record, programs or {})
         self._upkeep.heartbeat(pool, record, rss_bytes, gil_wait_s, abandoned, now)
-        self._apply_label_changes(self._overrun_watch.inspect_heartbeat(record, stuck, now), now)
+        self._apply_label_changes(self._overrun_watch.inspect_heartbeat(pool, record, stuck, now), now)
         if stuck:
-            self._upkeep.retire(record, "a task blocks its event loop", now)
+            self.retire(
+                runner, "a task blocks its event loop", now, advice="move blocking calls to `asyncio.to_thread`"
+            )
         self._needs_staffing = True
 
-    def retire(self, runner: int, why: str, now: float) -> None:
-        """Let a runner finish its tasks and exit."""
+    def needs_memory_reading(self, runner: int) -> bool:
+        """Return whether to call `memory_read` now. Ask after a heartbeat and after tasks end, before sending more."""
+        return runner in self._runners and self._upkeep.needs_memory_reading(*self._runners[runner])
+
+    def memory_read(self, runner: int, rss_bytes: int, now: float) -> None:
+        """Record a runner's resident memory at this moment."""
+        _, record = self._runners[runner]
+        self._upkeep.memory_read(record, rss_bytes, now)
+        self._needs_staffing = True
+
+    def retire(self, runner: int, why: str, now: float, *, advice: str = "") -> None:
+        """Let a runner finish its tasks and exit. If its tasks are the cause, `advice` says how to avoid that."""
         if runner in self._runners:
             _, record = self._runners[runner]
-            self._upkeep.retire(record, why, now)
+            if advice:
+                self._upkeep.replace(record, why, advice, now)
+            else:
+                self._upkeep.retire(record, why, now)
             self._needs_staffing = True
 
     # Tasks.

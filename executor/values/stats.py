@@ -158,11 +158,14 @@ class Obstacle(NamedTuple):
         kind: The kind of obstacle.
         limit: The value in force: concurrent tasks, or starts per second. It is 0 if the obstacle is not a limit.
         detail: A text whose meaning depends on `kind`, or an empty string.
+        note: If tasks wait for a slot or a concurrency limit while the executor keeps replacing their workers, or has
+            taken them out of the event loops: why it does so, and how to override it. Otherwise an empty string.
     """
 
     kind: ObstacleKind
     limit: float = 0
     detail: str = ""
+    note: str = ""
 
 
 class MemoryUse(NamedTuple):
@@ -256,6 +259,8 @@ class ExecutorStatistics:
         asked: Number of calls of checks, which the other counts exclude.
         adaptive_limits: By handler, the executor's own limits that hold tasks back.
         running_s: By handler, the sum of the seconds for which its running tasks have been running.
+        adjustments: By handler, why the executor has lowered its concurrency or keeps replacing its workers, and how
+            to override that.
     """
 
     lanes: Mapping[Lane, LaneStatistics]
@@ -268,3 +273,4 @@ class ExecutorStatistics:
     asked: int = 0
     adaptive_limits: Mapping[str, AdaptiveLimit] = field(default_factory=dict)
     running_s: Mapping[str, float] = field(default_factory=dict)
+    adjustments: Mapping[str, str] = field(default_factory=dict)

@@ -244,6 +244,7 @@ class World:
             by_handler.setdefault((run.task.handler, run.task.kind), []).append(run)
             runner.rss_bytes += self.plan.kinds[run.task.handler].leaks_bytes
             self.end(run.task, Status.DONE)
+        self._read_memory(runner)
         for (handler, kind), some in by_handler.items():
             cpu = self.plan.kinds[handler].cpu
             mean_s = self.labels.mean_s(handler, kind)
@@ -337,6 +338,11 @@ class World:
                     busy_cores=busy_cores,
                     programs=self._programs(runner),
                 )
+                self._read_memory(runner)
+
+    def _read_memory(self, runner: SimulatedRunner) -> None:
+        if self.scheduler.needs_memory_reading(runner.number):
+            self.scheduler.memory_read(runner.number, runner.rss_bytes, self.now)
 
     def _gauge(self) -> None:
         self.reported_memory_share = self.memory_share

@@ -51,7 +51,7 @@ def diagnose(
     if lines := ledger_loss(nodes):
         found.append(Finding(is_wrong=False, about="cluster", sentence=f"{lines[0]} see `quorate status`"))
     for machine in machines:
-        found += _machine(machine, now)
+        found += [*_machine(machine, now), *_adjustments(machine)]
     return sorted(found, key=lambda one: not one.is_wrong)
 
 
@@ -97,6 +97,12 @@ def _queues(queues: Sequence[QueueView], now: datetime) -> Iterator[Finding]:
         elif is_old and queue.waiting and not (queue.reason or queue.running) and queue.handler != OTHERS:
             sentence = f"the queue is stalled with {tasks}, and no node reports a reason: see the nodes' logs"
             yield Finding(is_wrong=False, about=about, sentence=sentence)
+
+
+def _adjustments(machine: MachineView) -> Iterator[Finding]:
+    """Find the handlers whose concurrency a node has lowered, or whose workers it keeps replacing."""
+    for handler, why in sorted(machine.adjustments.items()):
+        yield Finding(is_wrong=False, about=f"handler {handler}", sentence=f"on {machine.node}, {why}")
 
 
 def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:

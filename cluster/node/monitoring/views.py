@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
@@ -170,7 +170,8 @@ class NodeViews:
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
         """Inspect this node's machine. `sources` are its handler sources."""
-        return inspect_machine(
+        adjustments = dict(self._executor.statistics().adjustments)
+        machine = inspect_machine(
             self._settings,
             nodes=len(self._ledger.members()),
             certificate_ends=self._ledger.certificate_ends,
@@ -178,6 +179,7 @@ class NodeViews:
             timeout_s=timeout_s,
             is_running=True,
         )
+        return replace(machine, adjustments=adjustments)
 
     def members(self) -> list[MemberView]:
         """List the nodes that vote in Raft, and the connected non-voting nodes."""

@@ -173,6 +173,7 @@ class MachineView:
         kafka_trouble: Why the node cannot use Kafka, or empty if it can.
         topics: Problems with Kafka topics.
         sources: Problems with handler sources.
+        adjustments: By handler, why the node has lowered its concurrency or keeps replacing its workers.
     """
 
     node: str
@@ -192,6 +193,7 @@ class MachineView:
     kafka_trouble: str = ""
     topics: tuple[str, ...] = ()
     sources: tuple[str, ...] = ()
+    adjustments: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -132,10 +132,10 @@ class Capacity:
             return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
         reached = [limit for key, limit in profile.limits if self._free_load(key, limit) <= 0]
         if reached:
-            return min(reached, key=attrgetter("limit"))
+            return min(reached, key=attrgetter("limit"))._replace(note=profile.note)
         if profile.burst is not None and self._free_tokens(handler, profile.burst) <= 0:
             return profile.rate
-        return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value)
+        return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value, note=profile.note)
 
     def is_full(self, handler: str, kind: str = "") -> bool:
         """Return whether no slot is free for these tasks, whatever their handler's own limits.

@@ -49,6 +49,7 @@ class Profile(NamedTuple):
         blocker: Why none of them may start, for example because of a pause, or `None`.
         batch_size: For a handler that takes many tasks in one call, the number of tasks per call, and otherwise 0. A
             call uses one slot and one token of the rate limit.
+        note: See `Obstacle.note`.
     """
 
     handler_kind: HandlerKind
@@ -61,6 +62,7 @@ class Profile(NamedTuple):
     burst: int | None = None
     blocker: Obstacle | None = None
     batch_size: int = 0
+    note: str = ""
 
 
 class PoolState(NamedTuple):

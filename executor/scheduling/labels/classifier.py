@@ -11,7 +11,7 @@ delays only the handler's own.
 CPU or I/O: the CPU time is compared with the time spent blocked. The wall time would mislead, because it includes
 waiting for other threads: next to a busy thread, pure computation may use the CPU for only 30% of its wall time. A
 settled choice changes after three consecutive 30 s windows contradict it. Until it is settled, it follows long runs,
-including unfinished ones. Coroutines are an exception: they count as I/O-bound unless they block their event loop.
+including unfinished ones. Coroutines are an exception: they count as I/O-bound for as long as they run in an event loop.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
+from quorate.executor.scheduling.labels.loop_blocking import LoopBlocking, Placement
 from quorate.executor.scheduling.labels.statistics import Statistics
 from quorate.executor.values.task import Resource, Sample
 
@@ -52,18 +53,12 @@ WINDOW_S = 30.0  # CPU and blocked time are compared over windows of at least th
 WINDOW_SAMPLES_MIN = 10
 WINDOWS_TO_SWITCH = 3  # consecutive windows that must contradict the choice between CPU and I/O to change it
 
-SLOW_STEP_S = 0.020  # a coroutine blocks the event loop if a step, from one await to the next, takes longer
-SLOW_STEPS = 2  # this many runs with a slow step within `SLOW_STEP_SPAN_RUNS` runs move a coroutine out of the loop
-SLOW_STEP_SPAN_RUNS = 100
-# Consecutive runs without a slow step after which a coroutine returns to the loop. The number doubles with each return.
-QUICK_RUNS = 300
-
 
 class Classifier:
     """Derives the label of one handler's tasks, or of one named subset (kind) of them, from their runs.
 
     Attributes:
-        blocks_loop: The handler is a coroutine that blocks its event loop, and must run in a process instead.
+        blocking: Where the handler runs if it is a coroutine.
         overran_recently: A run has recently overrun, so tasks are sent one at a time.
         is_resource_settled: The choice between CPU and I/O (`resource`) is settled.
         is_settled: The choice between short and long (`is_long`) is settled.
@@ -78,13 +73,11 @@ class Classifier:
         self.is_settled = False
         self._is_async, self._has_threads = is_async, has_threads
         self.overran_recently = False
-        self.blocks_loop = False
+        self.blocking = LoopBlocking()
+        self._placement = self.blocking.placement  # the one that `resource` and `why` reflect
         self.why = "nothing measured yet"
         self._run_number = 0  # counts measured runs and unfinished overruns
         self._overruns: deque[int] = deque(maxlen=OVERRUNS)  # the run numbers of the latest overruns
-        self._slow_steps: deque[int] = deque(maxlen=SLOW_STEPS)  # the same for runs that blocked the loop
-        self._quick_runs = 0
-        self._quick_runs_wanted = QUICK_RUNS
         self._watched_cores: float | None = None
         self._overran_at_s = 0.0
         self._overrun_count = 0
@@ -104,22 +97,16 @@ class Classifier:
         # A sample may be a new overrun, or the end of one that `overran` recorded while it was still running. Both take
         # longer than this limit, and `_record_overruns` tells them apart.
         limit_s = min(2 * cutoff_s, self.statistics.shortest_unfinished_s)
-        possible_overruns = slow_steps = 0
-        for sample in samples:
-            if sample.wall_s > limit_s:
-                possible_overruns += 1
-            if sample.step_s > SLOW_STEP_S:
-                slow_steps += 1
+        possible_overruns = any(sample.wall_s > limit_s for sample in samples)
         self._run_number += len(samples)
         before = self._classification()
-        if self.blocks_loop:
-            self._count_quick_runs(samples)
-        elif slow_steps:
-            self._record_slow_steps(samples)
         if possible_overruns:
             self._record_overruns(samples, 2 * cutoff_s, now)
         self.statistics.add(samples, runs, now)
-        self._classify(cutoff_s, long_runs=bool(possible_overruns))
+        self._classify(cutoff_s, long_runs=possible_overruns)
+        if self._is_async:
+            self.blocking.observe(samples)
+            self._follow_placement()
         return before != self._classification()
 
     def overran(self, running_s: float, now: float, cutoff_s: float) -> bool:
@@ -149,10 +136,24 @@ class Classifier:
         is_io_bound = blocked_s >= BLOCKED_MIN_S and cpu_s < share * (cpu_s + blocked_s)
         return Resource.IO if is_io_bound else Resource.CPU
 
-    def leave_loop(self, why: str) -> None:
-        """Move a coroutine out of the event loop."""
-        self.blocks_loop = self.is_resource_settled = True
-        self.resource, self.why = Resource.CPU, f"moved out of the event loop: {why}"
+    def blocked_loop(self, placement: Placement) -> None:
+        """Record that an unfinished run has blocked its event loop for seconds, and must move to `placement`."""
+        self.blocking.move_out(placement, "it blocked its event loop for seconds")
+        self._follow_placement()
+
+    def _follow_placement(self) -> None:
+        """Choose between CPU and I/O again if a coroutine has moved."""
+        if self.blocking.placement is self._placement:
+            return
+        self._placement, statistics = self.blocking.placement, self.statistics
+        self.why = f"moved to {self._placement.name.lower().replace('_', ' ')}: {self.blocking.why}"
+        self.resource, self.is_resource_settled = Resource.IO, True
+        if not self._is_in_loop and statistics.samples:
+            self.resource = self._resource_of(statistics.cpu_s, statistics.blocked_s)
+
+    @property
+    def _is_in_loop(self) -> bool:
+        return self._is_async and self._placement is not Placement.PROCESSES
 
     def tick(self, now: float, cutoff_s: float) -> bool:
         """Apply the time-based rules. Call this about once per second."""
@@ -206,8 +207,6 @@ class Classifier:
             resource = self._resource_of(statistics.cpu_s, statistics.blocked_s)
             if not self._is_async and (has_enough_samples or resource is not self.resource):
                 self.resource, self.why = resource, f"{resource}: {self._describe_costs()}"
-        if self._is_async:
-            self.resource = Resource.CPU if self.blocks_loop else Resource.IO
         if not self.is_settled:
             self._classify_provisional(cutoff_s, has_enough_samples)
         elif long_runs and not self.is_long:
@@ -215,7 +214,7 @@ class Classifier:
         return before != self._classification()
 
     def _classification(self) -> tuple[object, ...]:
-        return (self.resource, self.is_resource_settled, self.is_long, self.is_settled, self.blocks_loop)
+        return (self.resource, self.is_resource_settled, self.is_long, self.is_settled, self._placement)
 
     def _classify_provisional(self, cutoff_s: float, has_enough_samples: bool) -> None:
         """Settle the choice between short and long if there is enough evidence, or else update the guess."""
@@ -300,7 +299,7 @@ class Classifier:
             statistics.cpu_total_s,
             statistics.blocked_total_s,
         )
-        if self._contradicting_windows >= WINDOWS_TO_SWITCH and self.is_resource_settled and not self._is_async:
+        if self._contradicting_windows >= WINDOWS_TO_SWITCH and self.is_resource_settled and not self._is_in_loop:
             self.resource = observed
             self._contradicting_windows = 0
             self.why = (
@@ -319,31 +318,6 @@ class Classifier:
         self._overrun_count += 1
         self._overran_at_s = now
         self.overran_recently = True
-
-    def _record_slow_steps(self, samples: Sequence[Sample]) -> None:
-        """Note the runs that blocked the event loop, and set `blocks_loop` if two of them are close together."""
-        for index, sample in enumerate(samples):
-            if sample.step_s > SLOW_STEP_S:
-                self._slow_steps.append(self._run_number - len(samples) + index + 1)
-        if len(self._slow_steps) == SLOW_STEPS and self._run_number - self._slow_steps[0] < SLOW_STEP_SPAN_RUNS:
-            self.leave_loop(f"it blocked the loop twice for more than {SLOW_STEP_S * 1000:g} ms")
-
-    def _count_quick_runs(self, samples: Sequence[Sample]) -> None:
-        """Move a coroutine back into the event loop after enough consecutive runs that would not have blocked it.
-
-        Steps are not measured outside the loop, so the CPU time of the whole run is used as its longest step.
-        """
-        for sample in samples:
-            self._quick_runs = self._quick_runs + 1 if sample.cpu_s <= SLOW_STEP_S else 0
-        if self._quick_runs >= self._quick_runs_wanted:
-            self.why = (
-                f"moved back into the event loop: {self._quick_runs} consecutive runs used less than "
-                f"{SLOW_STEP_S * 1000:g} ms of CPU time"
-            )
-            self.blocks_loop = False
-            self._slow_steps.clear()
-            self._quick_runs = 0
-            self._quick_runs_wanted *= 2
 
     def _describe_p95(self, cutoff_s: float) -> str:
         """Describe the p95 as "above twice the cutoff", "above the cutoff" or an upper bound from the histogram."""

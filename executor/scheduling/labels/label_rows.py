@@ -23,6 +23,7 @@ IDLE_S = 600.0
 EVICTION_SEARCH_S = 60.0  # interval between searches for an idle row of a handler that is at its limit
 
 HandlerKind = tuple[str, str]  # handler, kind
+Assignment = tuple[Lane, Form, bool]
 
 
 @dataclass(slots=True)
@@ -30,7 +31,7 @@ class LabelRow:
     """The measurements of one handler and kind.
 
     Attributes:
-        reported: The lane and form that were last reported to the scheduler.
+        reported: The lane, form and `Labels.is_separate` that were last reported to the scheduler.
         observed_s: The time of the latest measurement.
         estimate_s: The expected run time, or `None` if nothing has been measured.
         failure_share: A moving average of the share of runs that did not succeed.
@@ -40,7 +41,7 @@ class LabelRow:
     """
 
     classifier: Classifier
-    reported: tuple[Lane, Form]
+    reported: Assignment
     observed_s: float
     estimate_s: float | None = None
     failure_share: float = 0.0
@@ -78,7 +79,7 @@ class LabelRows:
         return (handler, kind if (handler, kind) in self._rows else "")
 
     def get_or_create(
-        self, handler: str, kind: str, *, declared: Handler, reported: tuple[Lane, Form], now: float
+        self, handler: str, kind: str, *, declared: Handler, reported: Assignment, now: float
     ) -> LabelRow:
         """Return the kind's own row, creating it if there is room. Otherwise return the shared row."""
         if kind and (handler, kind) not in self._rows and not self._make_room(handler, now):

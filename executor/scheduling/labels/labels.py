@@ -25,7 +25,8 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Kind
 from quorate.executor.scheduling.decision_log import DecisionLog
 from quorate.executor.scheduling.labels.cutoff import CUTOFF_FIRST_S, CUTOFFS_S, Load, next_cutoff
-from quorate.executor.scheduling.labels.label_rows import HandlerKind, LabelRow, LabelRows
+from quorate.executor.scheduling.labels.label_rows import Assignment, HandlerKind, LabelRow, LabelRows
+from quorate.executor.scheduling.labels.loop_blocking import Placement
 from quorate.executor.scheduling.labels.statistics import Statistics
 from quorate.executor.values.stats import HandlerStatistics
 from quorate.executor.values.task import Form, Label, Lane, Reason, Resource, Sample
@@ -85,7 +86,7 @@ class Labels:
         """Return the type of runner for these tasks. With `alone`, each task needs a process to itself.
 
         Unless the declaration or the source of the handler decides, CPU-bound tasks run one per process. I/O-bound
-        coroutines share an event loop, if they do not block it. Other I/O-bound tasks run in threads if the handler
+        coroutines run in event loops (see `loop_blocking.py`). Other I/O-bound tasks run in threads if the handler
         allows that, and otherwise in `IO_PROCESS`, a larger pool of processes that run one task each.
         """
         declared = self._handlers.get(handler)
@@ -102,8 +103,34 @@ class Labels:
             return Form.PROCESS
         if not declared.is_async:
             return Form.THREADS if declared.threads else Form.IO_PROCESS
+        return Form.IO_PROCESS if self._placement(handler, kind) is Placement.PROCESSES else Form.LOOP
+
+    def is_separate(self, handler: str, kind: str) -> bool:
+        """Return whether these tasks must be kept out of the shared event loop, because they block it."""
+        return self._placement(handler, kind) is not Placement.SHARED_LOOP
+
+    def note(self, handler: str, kind: str) -> str:
+        """Return why these coroutines do not run in an event loop and how to override that, or "" if they do."""
         row = self._rows.find(handler, kind)
-        return Form.PROCESS if row is not None and row.classifier.blocks_loop else Form.LOOP
+        if row is None or self._placement(handler, kind) is not Placement.PROCESSES:
+            return ""
+        return (
+            f"each task of the handler takes a process, because {row.classifier.blocking.why}: move blocking calls "
+            'to `asyncio.to_thread`, or declare `lane="io-long"` to keep it in event loops'
+        )
+
+    def _placement(self, handler: str, kind: str) -> Placement:
+        """Return where measurements have placed a coroutine, as far as its declaration leaves a choice."""
+        row, declared = self._rows.find(handler, kind), self._handlers.get(handler)
+        if row is None or declared is None or not declared.is_async:
+            return Placement.SHARED_LOOP
+        if declared.has_own_workers or declared.source.form is not None or declared.source.is_remote:
+            return Placement.SHARED_LOOP
+        placement = row.classifier.blocking.placement
+        return placement if declared.lane is None else min(placement, Placement.SEPARATE_LOOPS)
+
+    def _assignment(self, handler: str, kind: str) -> Assignment:
+        return self.lane(handler, kind), self.form(handler, kind), self.is_separate(handler, kind)
 
     def batching(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option, if any.
@@ -165,7 +192,7 @@ class Labels:
         """Return the cutoff: the highest p95 run time that counts as short."""
         return self._cutoffs[resource]
 
-    # Events. Each returns the labels whose lane or form has changed. If a returned label has no kind, the change also
+    # Events. Each returns the labels whose lane or pool has changed. If a returned label has no kind, the change also
     # applies to the kinds that share the handler's row.
 
     def observe(
@@ -197,10 +224,10 @@ class Labels:
         row.classifier.watched(busy_cores)
         return self._changes([self._rows.key(handler, kind)], now)
 
-    def blocked_loop(self, handler: str, kind: str, now: float) -> list[Label]:
-        """Record that an unfinished run has blocked its event loop for seconds."""
+    def blocked_loop(self, handler: str, kind: str, now: float, *, is_separate: bool) -> list[Label]:
+        """Record that an unfinished run has blocked an event loop for seconds. `is_separate` describes that loop."""
         row = self._rows.own(handler, kind) or self._new_or_shared_row(handler, kind, now)
-        row.classifier.leave_loop("it blocked the loop for seconds")
+        row.classifier.blocked_loop(Placement.PROCESSES if is_separate else Placement.SEPARATE_LOOPS)
         return self._changes([self._rows.key(handler, kind)], now)
 
     def tick(self, now: float) -> list[Label]:
@@ -226,15 +253,15 @@ class Labels:
         """Replace all labels from other nodes with the given ones."""
         peers = {(label.handler, label.kind): label for label in rows[:PEERS_MAX]}
         touched = self._peers.keys() | peers.keys()
-        before = {key: (self.lane(*key), self.form(*key)) for key in touched}
+        before = {key: self._assignment(*key) for key in touched}
         self._peers = peers
         changes = []
         for handler, kind in sorted(touched):
-            lane_and_form = (self.lane(handler, kind), self.form(handler, kind))
+            assignment = self._assignment(handler, kind)
             row = self._rows.find(handler, kind)
             if row is not None:
-                row.reported = lane_and_form  # so that `_changes` does not report the same change again
-            if lane_and_form != before[handler, kind]:
+                row.reported = assignment  # so that `_changes` does not report the same change again
+            if assignment != before[handler, kind]:
                 changes.append(self._label(handler, kind))
         return changes
 
@@ -262,7 +289,7 @@ class Labels:
     def _new_or_shared_row(self, handler: str, kind: str, now: float) -> LabelRow:
         """Return a row for a kind that has none of its own: a new row if there is room, or else the shared one."""
         declared = self._handlers.get(handler) or Handler(name=handler)
-        reported = (self.lane(handler, kind), self.form(handler, kind))
+        reported = self._assignment(handler, kind)
         return self._rows.get_or_create(handler, kind, declared=declared, reported=reported, now=now)
 
     # Labels.
@@ -274,7 +301,8 @@ class Labels:
         resource = Resource.IO if is_async else Resource.CPU
         is_long = False
         if peer is not None:
-            resource, is_long = peer.lane.resource, peer.lane.is_long
+            # A CPU lane would take a coroutine out of the event loops, which only this node's measurements may do.
+            resource, is_long = resource if is_async else peer.lane.resource, peer.lane.is_long
         if row is not None:
             classifier = row.classifier
             if classifier.is_resource_settled or peer is None:
@@ -310,16 +338,16 @@ class Labels:
         )
 
     def _changes(self, keys: Sequence[HandlerKind], now: float) -> list[Label]:
-        """Log and return the labels among `keys` whose lane or form differs from the one last reported."""
+        """Log and return the labels among `keys` whose lane or pool differs from the one last reported."""
         changes = []
         for handler, kind in keys:
             row = self._rows.find(handler, kind)
-            lane_and_form = (self.lane(handler, kind), self.form(handler, kind))
-            if row is None or lane_and_form == row.reported:
+            assignment = self._assignment(handler, kind)
+            if row is None or assignment == row.reported:
                 continue
-            row.reported = lane_and_form
+            row.reported = assignment
             changes.append(self._label(handler, kind))
-            lane, form = lane_and_form
+            lane, form, _ = assignment
             self._log.note(now, _subject(handler, kind), f"assign to {lane}, {form}", row.classifier.why)
         return changes
 
@@ -353,7 +381,7 @@ class Labels:
             for (handler, kind), row in self._rows.items()
             if row.runs_per_s > 0
             and row.classifier.statistics.weight >= LOAD_SAMPLES
-            and row.reported[0].resource is resource  # `reported` is the row's current (lane, form)
+            and row.reported[0].resource is resource  # that of the row's current lane
         ]
         move = next_cutoff(loads, self._cutoffs[resource], self._slots[resource])
         if move is None:

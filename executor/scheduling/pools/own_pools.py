@@ -9,12 +9,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.scheduling.pools.pool import Pool, PoolKey
+from quorate.executor.scheduling.pools.pool import SEPARATE_LOOPS, Pool, PoolKey
 from quorate.executor.values.task import Form
 
 
-def pool_key(handler: Handler, form: Form) -> PoolKey:
-    """Return the key of the pool for a handler's tasks. `form` is the type of worker that their label asks for."""
+def pool_key(handler: Handler, form: Form, *, is_separate: bool) -> PoolKey:
+    """Return the key of the pool for a handler's tasks. `form` and `is_separate` are what their label asks for."""
+    if is_separate and form is Form.LOOP:
+        return handler.source, SEPARATE_LOOPS
     return handler.source, (handler.name,) if handler.has_own_workers else form
 
 

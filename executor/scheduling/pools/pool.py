@@ -30,6 +30,7 @@ SPARES_MIN = 4
 LENT_MAX = 64  # the most slots that `Pool.lend` lends out, because each can cost a process
 SLOTS_PER_PROBE = 10  # the reserve may run one unknown task (a probe) for every ten slots of the pool
 MEMORY_SHARE_TO_GROW = 0.6  # no I/O process is added while the workers themselves use more of the memory limit
+SEPARATE_LOOPS = "separate loops"  # in a `PoolKey`, stands for the event loops of the coroutines that block
 BATCHES_PER_SLOT_MAX = 2  # a brief batch, which takes only milliseconds, may have another queued behind it
 
 
@@ -51,6 +52,7 @@ class Pool:
 
     Attributes:
         handler: The only handler that uses this pool, which then has a fixed size and no reserve. Otherwise "".
+        is_separate: The pool has the event loops for coroutines that would block the shared one.
         is_wanted: The pool is needed, so it keeps at least one runner. Otherwise it starts none.
         is_used: The pool runs at its full size rather than with one runner. It is set while there are recent tasks.
         is_warm: While `is_wanted` is set, `is_used` stays set even without tasks.
@@ -60,6 +62,7 @@ class Pool:
         long_limit_pools: The pools that share one limit on long tasks, including this one. All `Form.PROCESS` pools
             do, because their long tasks compete for the same cores. Slots and the reserve are never shared.
         processes: The base number of runners. A `Form.PROCESS` pool is sized by `slots` instead.
+        processes_min: The number of runners below which a pool of threads or event loops does not shrink.
         outside: By lane, the tasks that are waiting for this pool but have not been passed to the executor yet.
         arrivals: The rates at which short and long work arrives, from which the reserve is computed.
         cores_per_runner: How many threads a numerical library should start in each new runner.
@@ -85,8 +88,9 @@ class Pool:
         self.form = form
         self.source = source
         self.handler = ""
+        self.is_separate = False
         self.slots_per_runner = slots_per_runner
-        self.processes = 1
+        self.processes = self.processes_min = 1
         self.slots = slots_per_runner
         self.reserve = 1
         self.spares_max = max(SPARES_MIN, cores)
@@ -119,6 +123,8 @@ class Pool:
 
     @property
     def key(self) -> PoolKey:
+        if self.is_separate:
+            return self.source, SEPARATE_LOOPS
         return self.source, (self.handler,) if self.handler else self.form
 
     @property
@@ -280,5 +286,5 @@ class Pool:
         assert self.running_unknown == sum(batch.is_unknown for batch in working), "running_unknown"
 
 
-PoolKey = tuple[Source, Form | tuple[str]]  # a handler's own pool has `(name,)` in place of the form
+PoolKey = tuple[Source, Form | str | tuple[str]]  # a handler's own pool has `(name,)` in place of the form
 Pools = dict[PoolKey, Pool]

@@ -112,7 +112,8 @@ class RunnerLoad:
         slow_batches: Number of its batches that are not brief.
         last_ended: The batch that ended last. If the runner then dies unexpectedly, fair scheduling penalizes that
             batch's handler.
-        rss_start_bytes: The resident memory from which growth is measured, or 0 until the next heartbeat sets it.
+        rss_start_bytes: The resident memory from which growth is measured, or 0 until the next reading sets it.
+        grown_since_s: Since when all heartbeats have shown too much growth, or `None` if the last one did not.
         done: Number of finished tasks for each handler.
         busy_cores: How many cores it needed before its last heartbeat, or `None` until it has sent one.
         programs: The queue and the use of each task that had programs at its last heartbeat.
@@ -132,6 +133,7 @@ class RunnerLoad:
     last_ended: Batch | None = None
     rss_bytes: int = 0
     rss_start_bytes: int = 0
+    grown_since_s: float | None = None
     done: dict[str, int] = field(default_factory=dict)
     busy_cores: float | None = None
     programs: Sequence[tuple[HandlerQueue, ProgramsUse]] = ()

@@ -263,7 +263,7 @@ class Sizing:
         """Add or remove a process of a thread or event loop pool, according to its CPU use."""
         pool, share = self._pool, self._cpu_use
         self._full_since_s = _since(self._full_since_s, share >= CPU_USE_HIGH, now)
-        self._low_since_s = _since(self._low_since_s, share < CPU_USE_LOW and pool.processes > 1, now)
+        self._low_since_s = _since(self._low_since_s, share < CPU_USE_LOW and pool.processes > pool.processes_min, now)
         before, why = pool.processes, ""
         if self._full_since_s is not None and now - self._full_since_s >= CPU_USE_SUSTAINED_S and before < self._cores:
             pool.processes += 1

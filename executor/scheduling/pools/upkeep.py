@@ -2,8 +2,8 @@
 
 Different tasks need different runners, so each source gets four pools, one per `Form`. The `PROCESS` pool runs one task
 per process. The other three are for I/O-bound tasks: `IO_PROCESS` also runs one task per process, `THREADS` runs many
-in threads, and `LOOP` runs many in an event loop. A source of remote workers has only one pool, and a handler can have
-a pool of its own (`own_pools.py`).
+in threads, and `LOOP` runs many in an event loop. A second `LOOP` pool takes the coroutines that would block the
+first. A source of remote workers has only one pool, and a handler can have a pool of its own (`own_pools.py`).
 
 Tasks wait for a slot in their handler's queue.
 
@@ -11,8 +11,8 @@ The scheduler reports events to `Upkeep`, and calls `tick` periodically. In resp
 
 - Updates each pool's reserve.
 - Applies the operator's limits.
-- Replaces runners that use too much memory or have run a handler's `recycle_after` tasks. Such a runner is drained:
-  it finishes its tasks and exits.
+- Replaces runners that leak memory or have run a handler's `recycle_after` tasks. Such a runner is drained: it
+  finishes its tasks and exits.
 
 `Sizing` chooses the size of each pool for I/O-bound tasks, and `Staffing` decides which runners to start and drain.
 None of these classes touches a process. They append instructions, such as `Kill`, to the scheduler's list `out`.
@@ -33,6 +33,7 @@ from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Instruction, Kill
 from quorate.executor.scheduling.pools.own_pools import own_pool, runners_allowed
 from quorate.executor.scheduling.pools.pool import Pool, Pools
+from quorate.executor.scheduling.pools.replacements import Replacements
 from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState
 from quorate.executor.scheduling.pools.sizing import Sizing
 from quorate.executor.scheduling.pools.staffing import Staffing
@@ -41,8 +42,10 @@ from quorate.executor.values.task import Form, Limits, Resource, Sample, Status
 
 SLOTS_PER_RUNNER = {Form.PROCESS: 1, Form.IO_PROCESS: 1, Form.THREADS: 8, Form.LOOP: 256}  # initial values
 IO_PROCESSES_INITIAL = 4
+SEPARATE_LOOPS_MIN = 4  # these share the slots of one loop, so that fewer tasks wait behind each slow step
 STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
 RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # a runner that grows by more is replaced
+BUSY_GROWTH_S = 300.0  # a runner whose tasks always overlap is replaced once that growth has lasted this long
 ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
@@ -74,6 +77,7 @@ class Upkeep:
     ) -> None:
         self.pools: Pools = {}
         self.pressure = Pressure()
+        self.replacements = Replacements()
         self._labels = labels
         self._handlers = handlers
         self._log, self._out = log, out
@@ -94,22 +98,25 @@ class Upkeep:
             pool.reserve = 0
             self.pools[source, Form.THREADS] = pool
             return
-        for form, slots_per_runner in SLOTS_PER_RUNNER.items():
+        separate = [(Form.LOOP, True)] if source.form is None else []
+        for form, is_separate in [*((form, False) for form in SLOTS_PER_RUNNER), *separate]:
             pool = Pool(
                 form,
-                slots_per_runner=slots_per_runner,
+                slots_per_runner=SLOTS_PER_RUNNER[form] // (SEPARATE_LOOPS_MIN if is_separate else 1),
                 cores=self._cores,
                 source=source,
-                is_warm=is_warm,
+                is_warm=is_warm and not is_separate,
                 pressure=self.pressure,
             )
             if form is Form.IO_PROCESS:
                 pool.processes = pool.slots = IO_PROCESSES_INITIAL
+            elif is_separate:
+                pool.is_separate, pool.processes, pool.processes_min = True, SEPARATE_LOOPS_MIN, SEPARATE_LOOPS_MIN
             # A new version of a source starts with the size of the old one.
             for previous in [other for other in self.pools.values() if other.source.name == source.name]:
-                if previous.form is form and not previous.handler:
+                if previous.key[1] == pool.key[1]:
                     pool.inherit(previous)
-            self.pools[source, form] = pool
+            self.pools[pool.key] = pool
             if form is Form.PROCESS:
                 # These pools share one limit on long tasks. They also share this list, so each sees later additions.
                 pool.long_limit_pools = self._process_pools
@@ -173,22 +180,50 @@ class Upkeep:
     def heartbeat(
         self, pool: Pool, runner: RunnerLoad, rss_bytes: int, gil_wait_s: float, abandoned: int, now: float
     ) -> None:
-        """Record a runner's heartbeat, and drain it if its memory has grown or it has abandoned too many threads.
+        """Record a runner's heartbeat, and replace the runner if it has abandoned too many threads.
 
         `gil_wait_s` is how long its threads wait for the GIL. `abandoned` counts threads that could not be stopped.
         """
-        if runner.rss_start_bytes == 0:
-            runner.rss_start_bytes = rss_bytes
         runner.rss_bytes = rss_bytes
         sizing = self._sizings.get(pool)
         if sizing is not None:
             sizing.gil_wait_s = gil_wait_s
-        grown_bytes = rss_bytes - runner.rss_start_bytes
-        # A handler's first run may load a model, which the next runner would load again. `count_finished` excuses that.
-        if grown_bytes > RSS_GROWTH_BYTES_MAX and all(batch.queue.handler in runner.done for batch in runner.batches):
-            self._staffing.drain(runner, f"its memory grew by {grown_bytes >> 20} MB", now, is_warning=True)
+        if rss_bytes - runner.rss_start_bytes <= RSS_GROWTH_BYTES_MAX:
+            runner.grown_since_s = None
+        elif runner.grown_since_s is None:
+            runner.grown_since_s = now
         if abandoned >= ABANDONED_MAX:
-            self._staffing.drain(runner, f"{abandoned} of its threads were abandoned and are still running", now)
+            why = f"{abandoned} of its threads were abandoned and are still running"
+            self.replace(runner, why, "give blocking calls a timeout, or declare `isolate=True`", now)
+
+    def needs_memory_reading(self, pool: Pool, runner: RunnerLoad) -> bool:
+        """Return whether a reading of the runner's memory would now set its baseline, or show whether it leaks.
+
+        A heartbeat includes the working memory of running tasks, so it only prompts a reading between runs.
+        """
+        if not runner.rss_start_bytes or runner.grown_since_s is None:
+            return not runner.rss_start_bytes
+        declared = self._handlers.get(pool.handler)
+        if declared is not None and declared.recycle_after is not None and not self.pressure.is_short_of_memory:
+            return False
+        if runner.slow_batches and runner.batches[-1].sent_s - runner.grown_since_s < BUSY_GROWTH_S:
+            return False
+        # A handler's first run may load a model, which the next runner would load again. `count_finished` excuses that.
+        return all(batch.queue.handler in runner.done for batch in runner.batches)
+
+    def memory_read(self, runner: RunnerLoad, rss_bytes: int, now: float) -> None:
+        """Take the reading that `needs_memory_reading` has asked for, and replace the runner if it has grown."""
+        runner.rss_start_bytes, runner.grown_since_s = runner.rss_start_bytes or rss_bytes, None
+        if (grown_bytes := rss_bytes - runner.rss_start_bytes) > RSS_GROWTH_BYTES_MAX:
+            advice = "fix the leak, or declare both `concurrency` and `recycle_after` to allow the growth"
+            self.replace(runner, f"its memory grew by {grown_bytes >> 20} MB", advice, now, is_warning=True)
+
+    def replace(self, runner: RunnerLoad, why: str, advice: str, now: float, *, is_warning: bool = False) -> None:
+        """Drain a runner that its tasks have made unfit, and record the reason for the handlers that it has run."""
+        if runner.is_alive:
+            handlers = {*runner.done, *(batch.queue.handler for batch in runner.batches)}
+            self.replacements.record(handlers, f"{why}: {advice}", now)
+            self._staffing.drain(runner, why, now, is_warning=is_warning)
 
     def count_finished(self, runner: RunnerLoad, handler: str, tasks: int, now: float) -> None:
         """Count a runner's finished tasks, and drain it when it reaches the handler's `recycle_after`."""
@@ -260,6 +295,7 @@ class Upkeep:
         The scheduler calls this every half second.
         """
         self.activate_needed_pools()
+        self.replacements.expire(now)
         for pool in self.pools.values():
             # `pool.arrivals` measures, over successive time windows, how fast short and long work arrives.
             has_window_ended = pool.arrivals.update_rates(now)

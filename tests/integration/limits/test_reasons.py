@@ -92,6 +92,25 @@ def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: LocalCluste
     assert "handler call" not in command(cluster, "doctor")
 
 
+def test_workers_that_keep_being_replaced_are_reported_with_the_cause(
+    cluster: LocalCluster, client: Client, tmp_path: Path
+) -> None:
+    words = "workers are replaced repeatedly, the last one because its memory grew"
+    while not any(words in machine.adjustments.get("leak", "") for machine in client.machines()):
+        until_finished(client, [client.submit("leak").key])
+    assert "warning  handler leak" in command(cluster, "doctor")
+    keys = list(client.submit_many("leak", [(str(tmp_path / "gate"),)] * 6).keys)
+
+    def explained() -> str:
+        return " ".join(why.sentence for key in keys for why in client.explain(key).whys)
+
+    until(
+        lambda: words in (text := explained()) and "`recycle_after`" in text, "explain gives the cause and the remedy"
+    )
+    (tmp_path / "gate").touch()
+    until_finished(client, keys)
+
+
 def test_workers_that_cannot_start_are_reported_with_their_error(
     cluster: LocalCluster, client: Client, broken: Path
 ) -> None:

@@ -91,6 +91,10 @@ def test_a_handler_is_limited_to_the_programs_that_fit_into_the_memory():
         # While the programs are still filling their memory, the cores can be the lower limit.
         await_that(lambda: adaptive_limit(harness, "hungry").bottleneck is Bottleneck.MEMORY, "memory is no limit")
         await_that(lambda: adaptive_limit(harness, "hungry").tasks <= 3, "the limit is too high")
+        await_that(
+            lambda: "declare `concurrency`" in harness.executor.statistics().adjustments.get("hungry", ""),
+            "the limit is not reported",
+        )
     finally:
         harness.executor.stop(0.0)
 

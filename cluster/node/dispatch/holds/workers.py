@@ -38,10 +38,14 @@ class Workers(Hold):
 
     def reason(self, queue: QueueId) -> Reason | None:
         obstacle = (self.slots or self._node.capacity()).obstacle(queue.handler, queue.kind)
-        return None if obstacle is None else self._describe(queue.handler, obstacle)
+        if obstacle is None or (reason := self._describe(queue.handler, obstacle)) is None:
+            return None
+        return (
+            reason._replace(text=f"{reason.text}; on {self._node.name}, {obstacle.note}") if obstacle.note else reason
+        )
 
     def _describe(self, handler: str, obstacle: Obstacle) -> Reason | None:
-        (kind, limit, detail), name = obstacle, self._node.name
+        (kind, limit, detail, _), name = obstacle, self._node.name
         match kind:
             case ObstacleKind.PAUSED:
                 return None  # `Pauses` reports it

@@ -74,6 +74,7 @@ def test_nothing_is_found_where_nothing_is_wrong() -> None:
         ({"descriptors": 3500}, True, "limit on open files is 4096, and 3500 are open: raise `ulimit -n`"),
         ({"descriptors_max": 256, "descriptors": 9}, True, "limit on open files is 256"),
         ({"memory_bytes": 8 << 30}, False, "8192 of 8192 MiB of memory"),
+        ({"adjustments": {"ask": "the handler is limited"}}, False, "on n2, the handler is limited"),
         ({"cores": 0.5}, False, "CPU limit is 0.5 cores"),
         ({"certificate_ends": (NOW + timedelta(days=9)).isoformat()}, False, "expires on 2026-01-10"),
         ({"certificate_ends": (NOW - timedelta(days=1)).isoformat()}, True, "expired on 2025-12-31"),

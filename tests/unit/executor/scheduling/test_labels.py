@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.scheduling.labels.classifier import QUICK_RUNS
 from quorate.executor.scheduling.labels.label_rows import IDLE_S, KINDS_MAX
 from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.labels.loop_blocking import LONG_STEP_RUNS, QUICK_RUNS
 from quorate.executor.values.task import Form, Label, Lane, Resource, Sample
 
 pytestmark = pytest.mark.unit
@@ -309,28 +309,52 @@ def test_the_resource_changes_after_three_windows_that_agree() -> None:
     assert labels.lane("h", "") is Lane.IO_SHORT
 
 
-def test_a_coroutine_returns_to_the_loop_when_it_was_quick_for_long_and_each_time_later() -> None:
-    """Two event loops that import something in their first runs are no reason to keep it out for ever."""
+def test_a_coroutine_returns_to_the_shared_loop_when_it_was_quick_for_long_and_each_time_later() -> None:
+    """Two event loops that import something in their first runs are no reason to keep it out forever."""
     labels = labels_of(Handler(name="h", is_async=True))
     slow, quick = (Sample(wall_s=0.08, cpu_s=0.03, step_s=0.03), Sample(wall_s=0.05, cpu_s=0.001, blocked_s=0.049))
     for wanted in (QUICK_RUNS, 2 * QUICK_RUNS):
         run(labels, "h", slow, 2)
-        assert labels.form("h", "") is Form.PROCESS
         run(labels, "h", quick, wanted - 1)
-        assert labels.form("h", "") is Form.PROCESS
-        run(labels, "h", quick, 1)
-        assert (labels.form("h", ""), labels.lane("h", "")) == (Form.LOOP, Lane.IO_SHORT)
+        assert labels.is_separate("h", "")
+        assert len(run(labels, "h", quick, 1)) == 1
+        assert not labels.is_separate("h", "")
 
 
-def test_a_coroutine_stays_io_until_it_holds_its_loop_up_twice() -> None:
+@pytest.mark.parametrize(("step_s", "wall_s"), [(0.03, 2.0), (0.03, 0.035), (0.5, 2.0)])
+def test_a_coroutine_that_blocks_briefly_or_mostly_waits_stays_in_event_loops(step_s: float, wall_s: float) -> None:
     labels = labels_of(Handler(name="h", is_async=True))
-    assert (labels.lane("h", ""), labels.form("h", "")) == (Lane.IO_SHORT, Form.LOOP)
-    run(labels, "h", Sample(wall_s=5e-6, cpu_s=5e-6), 100)
-    assert (labels.lane("h", ""), labels.form("h", "")) == (Lane.IO_SHORT, Form.LOOP)
-    slow = Sample(wall_s=0.05, cpu_s=0.03, step_s=0.03)
-    assert run(labels, "h", slow, 1) == []
-    [change] = run(labels, "h", slow._replace(run_queue_s=0.02), 1)  # its wait for a core is no part of its steps
-    assert (change.lane, labels.form("h", "")) == (Lane.CPU_SHORT, Form.PROCESS)
+    slow = Sample(wall_s=wall_s, cpu_s=step_s, blocked_s=wall_s - step_s, step_s=step_s)
+    run(labels, "h", slow, 1)
+    assert not labels.is_separate("h", "")
+    for now, _ in seconds(labels, 1.0, 500):
+        run(labels, "h", slow, 1, now)
+        assert (labels.form("h", ""), labels.is_separate("h", ""), labels.note("h", "")) == (Form.LOOP, True, "")
+
+
+@pytest.mark.parametrize(("sample", "form"), [(computing(0.5), Form.PROCESS), (waiting(0.5), Form.IO_PROCESS)])
+def test_a_coroutine_that_never_awaits_runs_like_a_plain_function_until_it_is_quick(sample: Sample, form: Form) -> None:
+    labels = labels_of(Handler(name="h", is_async=True))
+    run(labels, "h", sample._replace(step_s=0.5), LONG_STEP_RUNS - 1)
+    assert labels.form("h", "") is Form.LOOP
+    run(labels, "h", sample._replace(step_s=0.5), 1)
+    assert labels.form("h", "") is form
+    assert "blocked its event loop for most of each run" in labels.note("h", "")
+    run(labels, "h", waiting(0.5), QUICK_RUNS)
+    assert (labels.form("h", ""), labels.is_separate("h", ""), labels.note("h", "")) == (Form.LOOP, True, "")
+
+
+def test_a_declared_io_lane_keeps_any_coroutine_in_event_loops() -> None:
+    labels = labels_of(Handler(name="h", is_async=True, lane=Lane.IO_LONG))
+    run(labels, "h", computing(0.5)._replace(step_s=0.5), 100)
+    assert (labels.form("h", ""), labels.is_separate("h", ""), labels.note("h", "")) == (Form.LOOP, True, "")
+
+
+def test_a_stored_cpu_label_does_not_take_a_coroutine_out_of_the_event_loop() -> None:
+    """Version 0.4.0 stored such a label after two slow steps."""
+    labels = labels_of(Handler(name="h", is_async=True))
+    labels.set_peer_labels([told("h", Lane.CPU_LONG)])
+    assert (labels.lane("h", ""), labels.form("h", "")) == (Lane.IO_LONG, Form.LOOP)
 
 
 def test_two_slow_steps_far_apart_are_an_accident() -> None:

@@ -13,7 +13,8 @@ from quorate.executor.scheduling.backlog import DEATHS_BEFORE_ISOLATION, QUEUE_I
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.overrun_watch import BLOCKED_S_MAX, HARD_AFTER_S
 from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
-from quorate.executor.scheduling.pools.upkeep import ABANDONED_MAX, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
+from quorate.executor.scheduling.pools.replacements import REPEATED, WINDOW_S
+from quorate.executor.scheduling.pools.upkeep import ABANDONED_MAX, BUSY_GROWTH_S, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Limits, Sample, Status, Task
@@ -85,6 +86,22 @@ class Desk:
     def end(self, runner: int) -> list[Instruction]:
         self.core.ended(runner, self.core.numbers(runner), self.now)
         return self.turn()
+
+    def beat(self, runner: int, rss_bytes: int, **more: int) -> None:
+        self.core.heartbeat(runner, rss_bytes, 0.0, self.now, **more)
+        self.read_memory(runner, rss_bytes)
+
+    def read_memory(self, runner: int, rss_bytes: int) -> None:
+        if self.core.needs_memory_reading(runner):
+            self.core.memory_read(runner, rss_bytes, self.now)
+
+    def is_replaced_after(self, handler: str, *, peak_mib: int, kept_mib: int) -> bool:
+        """Run one task, with a heartbeat during the run and none after it."""
+        ((runner, _),) = sends(self.offer(handler))
+        self.beat(runner, peak_mib * MIB)
+        self.core.ended(runner, self.core.numbers(runner), self.now)
+        self.read_memory(runner, kept_mib * MIB)
+        return bool(of(self.turn(), Drain))
 
     def form(self, runner: int) -> Form:
         [found] = [view.form for view in self.core.runners() if view.number == runner]
@@ -317,47 +334,82 @@ def test_a_runner_that_says_nothing_is_given_up() -> None:
     assert (kill.runner, kill.number) == (start.runner, None)
 
 
-@pytest.mark.parametrize(
-    ("grown_bytes", "abandoned", "ends"),
-    [(RSS_GROWTH_BYTES_MAX - MIB, 0, False), (RSS_GROWTH_BYTES_MAX + MIB, 0, True), (0, ABANDONED_MAX, True)],
-)
-def test_a_runner_that_is_worn_out_finishes_and_ends(grown_bytes: int, abandoned: int, ends: bool) -> None:
+def test_a_runner_with_many_abandoned_threads_finishes_and_ends() -> None:
     desk = Desk(SHORT, workers=1)
     ((runner, _),) = sends(desk.offer("short"))
-    desk.core.ended(runner, [1], 0.0)
-    assert [runner] == [to for to, _ in sends(desk.offer("short"))]
-    desk.core.heartbeat(runner, 50 * MIB, 0.0, 1.0)
-    desk.core.heartbeat(runner, 50 * MIB + grown_bytes, 0.0, 2.0, abandoned=abandoned)
-    told = desk.turn(2.0)
-    assert bool(of(told, Drain)) is ends
-    assert bool(of(told, Start)) is ends
+    desk.beat(runner, MIB, abandoned=ABANDONED_MAX - 1)
+    assert not desk.turn()
+    desk.beat(runner, MIB, abandoned=ABANDONED_MAX)
+    assert [type(each) for each in desk.turn()] == [Drain, Start]
     assert len(desk.core.numbers(runner)) == 1
 
 
-def test_a_first_run_may_load_a_model_but_a_leak_replaces_each_runner_at_the_same_size() -> None:
+def test_working_memory_is_not_a_leak() -> None:
     desk = Desk(SHORT, workers=1)
+    assert not any(desk.is_replaced_after("short", peak_mib=peak, kept_mib=50) for peak in (50, 500, 5_000, 500))
 
-    def ends(rss_mib: int) -> bool:
-        ((runner, numbers),) = sends(desk.offer("short"))
-        desk.core.heartbeat(runner, 50 * MIB if runner not in seen else seen[runner], 0.0, desk.now)
-        seen[runner] = rss_mib * MIB
-        desk.core.heartbeat(runner, seen[runner], 0.0, desk.now)
-        desk.core.ended(runner, numbers, desk.now)
+
+def test_a_first_run_may_load_a_model_but_a_leak_replaces_each_runner_and_is_reported_for_an_hour() -> None:
+    desk = Desk(SHORT, workers=1)
+    for _ in range(REPEATED):
+        assert desk.core.view.adjustments() == {}
+        replaced = [desk.is_replaced_after("short", peak_mib=mib, kept_mib=mib) for mib in (2_000, 2_200, 2_400)]
+        assert replaced == [False, False, True]
+    assert (
+        "replaced repeatedly, the last one because its memory grew by 400 MB" in desk.core.view.adjustments()["short"]
+    )
+    desk.turn(WINDOW_S)
+    assert desk.core.view.adjustments() == {}
+
+
+def test_a_handler_that_recycles_its_own_workers_may_grow_until_memory_is_short() -> None:
+    desk = Desk(Handler(name="model", max_running=1, has_own_workers=True, recycle_after=100))
+    assert not any(desk.is_replaced_after("model", peak_mib=mib, kept_mib=mib) for mib in (50, 500, 1_000))
+    desk.core.update_pressure(MemoryUse(90, 100), 0.0, desk.now)
+    assert desk.is_replaced_after("model", peak_mib=1_000, kept_mib=1_000)
+
+
+def test_a_runner_whose_tasks_always_overlap_is_replaced_only_if_its_growth_lasts() -> None:
+    desk = Desk(Handler(name="aio", is_async=True, lane=Lane.IO_LONG))
+    ((runner, _),) = sends(desk.offer("aio"))
+
+    def is_replaced(after_s: float, rss_bytes: int) -> bool:
+        desk.now += after_s
+        desk.offer("aio")
+        desk.core.ended(runner, desk.core.numbers(runner)[:1], desk.now)
+        desk.beat(runner, rss_bytes)
         return bool(of(desk.turn(), Drain))
 
-    seen: dict[int, int] = {}
-    for _ in range(3):
-        assert [ends(rss_mib) for rss_mib in (2_000, 2_200, 2_400)] == [False, False, True]
+    grown_bytes = 2 * MIB + RSS_GROWTH_BYTES_MAX
+    assert not any(is_replaced(BUSY_GROWTH_S, size) for size in (MIB, grown_bytes, MIB, grown_bytes))
+    assert not is_replaced(BUSY_GROWTH_S - 1, grown_bytes)
+    assert is_replaced(1, grown_bytes)
 
 
-def test_a_task_that_blocks_its_event_loop_finishes_there_and_its_handler_moves_out() -> None:
+def test_a_coroutine_with_slow_steps_keeps_its_concurrency_away_from_its_neighbors() -> None:
     desk = Desk(Handler(name="aio", is_async=True), Handler(name="other", is_async=True))
-    ((runner, _),) = sends(desk.offer("aio"))
-    desk.core.heartbeat(runner, MIB, 0.0, 6.0, stuck=1)
-    told = desk.turn(6.0)
-    assert (of(told, Kill), of(told, Drain)) == ([], [Drain(runner=runner)])
-    assert (desk.labels.form("aio", ""), desk.labels.form("other", "")) == (Form.PROCESS, Form.LOOP)
-    assert [to for to, _ in sends(desk.offer("other"))] not in ([], [runner])
+    desk.core.measured("aio", "", [Sample(2.0, 0.03, 1.97, step_s=0.03)] * 3, 3, desk.now)
+    for _ in range(100):  # idle pools shrink
+        desk.turn(desk.now + 1)
+    desk.offer("aio", 300)
+    desk.turn(desk.now + 1)
+    assert sum(len(desk.core.numbers(runner)) for runner in desk.busy()) >= 250
+    loops = desk.busy()
+    ((shared, _),) = sends(desk.offer("other"))
+    assert shared not in loops
+
+
+def test_a_task_that_blocks_its_event_loop_finishes_there_and_its_handler_moves_out_in_two_steps() -> None:
+    desk = Desk(Handler(name="aio", is_async=True), Handler(name="other", is_async=True))
+    for form in (Form.LOOP, Form.IO_PROCESS):
+        ((runner, _),) = sends(desk.offer("aio"))
+        for _ in range(3):
+            desk.beat(runner, MIB, stuck=desk.core.numbers(runner)[0])
+        told = desk.turn()
+        assert (of(told, Kill), of(told, Drain)) == ([], [Drain(runner=runner)])
+        assert (desk.labels.form("aio", ""), desk.labels.is_separate("aio", "")) == (form, True)
+        assert [to for to, _ in sends(desk.offer("other"))] not in ([], [runner])
+    assert 'declare `lane="io-long"`' in desk.core.view.adjustments()["aio"]
 
 
 @pytest.mark.parametrize(("timeout_s", "killed_s"), [(None, 6.0 + BLOCKED_S_MAX), (3.0, 3.0 + HARD_AFTER_S)])
