@@ -23,6 +23,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from quorate.executor.handlers.declaration import Handler
+from quorate.executor.scheduling.backlog import Backlog
 from quorate.executor.scheduling.decision_log import DecisionLog
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Instruction, Kill, Recall, Renice
@@ -86,6 +87,17 @@ class OverrunWatch:
         if batch.is_lent or now - batch.started_at_s < WATCH_AFTER_S:
             return []
         return self._labels.watched(batch.queue.handler, batch.queue.kind, runner.busy_cores, now)
+
+    def recall_moved(self, pool: Pool, runner: RunnerLoad, backlog: Backlog) -> None:
+        """Recall the tasks of handlers that have moved out of this event loop. It gives back the unstarted ones."""
+        numbers: list[int] = []
+        for batch in runner.batches:
+            target = backlog.pool_of(batch.queue)
+            if target is not pool and target.source is pool.source and not batch.is_recalled:
+                batch.is_recalled = True
+                numbers += batch.open_numbers()
+        if numbers and runner.state is not RunnerState.DOOMED:
+            self._out.append(Recall(runner=runner.number, numbers=numbers))
 
     def _blocks_loop(self, pool: Pool, runner: RunnerLoad, number: int, now: float) -> list[Label]:
         """React to a blocked event loop. `number` matches no task if the runner cannot tell which one blocks it."""

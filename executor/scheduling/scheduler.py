@@ -214,6 +214,8 @@ class Scheduler:
         self._program_watch.heartbeat(record, programs or {})
         self._upkeep.heartbeat(pool, record, rss_bytes, gil_wait_s, abandoned, now)
         self._apply_label_changes(self._overrun_watch.inspect_heartbeat(pool, record, stuck, now), now)
+        if pool.form is Form.LOOP:
+            self._overrun_watch.recall_moved(pool, record, self.backlog)
         if stuck:
             self.retire(
                 runner, "a task blocks its event loop", now, advice="move blocking calls to `asyncio.to_thread`"

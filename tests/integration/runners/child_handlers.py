@@ -235,6 +235,16 @@ async def async_blink(count: int) -> None:
 
 
 @handler
+async def async_stall(path: str) -> None:
+    """Block the event loop briefly at the start, and log both steps."""
+    time.sleep(0.03)
+    with open(path, "a", buffering=1) as steps:
+        steps.write("first\n")
+        await asyncio.sleep(0)
+        steps.write("second\n")
+
+
+@handler
 async def hold_the_loop(path: str) -> None:
     while not os.path.exists(path):
         time.sleep(0.01)

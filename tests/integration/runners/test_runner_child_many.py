@@ -189,6 +189,15 @@ def test_a_drained_worker_finishes_its_tasks_and_exits(runner: Runner, prefix: s
     assert {runner.ended[number][0] for number in numbers} == {"done"}
 
 
+def test_running_coroutines_continue_between_starts_that_block_the_event_loop(
+    start_runner: Callable[..., Runner], tmp_path: Path
+) -> None:
+    runner, log = start_runner(Form.LOOP, slots=8), tmp_path / "steps"
+    for number in runner.run_many("async_stall", [((str(log),), {})] * 8):
+        assert runner.outcome(number)[0] == "done"
+    assert log.read_text().split() == ["first", "second"] * 8
+
+
 def test_the_heartbeat_names_the_task_that_blocks_the_event_loop(
     start_runner: Callable[..., Runner], tmp_path: Path
 ) -> None:

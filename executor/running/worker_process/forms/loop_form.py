@@ -30,6 +30,7 @@ from quorate.executor.running.ipc.receiving import receive_bytes
 from quorate.executor.running.ipc.slot_table import SLOTS_MAX
 from quorate.executor.running.worker_process.calls import Interrupt
 from quorate.executor.running.worker_process.forms.coroutine_task import CoroutineTask, LoopServices
+from quorate.executor.running.worker_process.forms.start_pace import StartPace
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
@@ -62,6 +63,7 @@ class LoopForm:
         self._shared = LoopServices(
             services=services, inbox=self._inbox, clocks=ThreadClocks(), on_end=self._end, on_timeout=self._on_timeout
         )
+        self._pace = StartPace(self._loop, self._inbox, self._start_waiting)
         self._running: dict[int, CoroutineTask] = {}
         self._abandoned: dict[int, CoroutineTask] = {}
         self._free_rows = list(range(SLOTS_MAX))  # a heap of unused rows of the slot table
@@ -146,14 +148,13 @@ class LoopForm:
         self._start_waiting()
 
     def _start_waiting(self) -> None:
-        """Start as many waiting tasks as there are free slots, and end `serve` if no work is left."""
+        """Start waiting tasks as far as the free slots and the pace allow, and end `serve` if no work is left."""
         with self._inbox.lock:
             waiting = len(self._inbox.waiting)
-            count = min(self._slots - len(self._running), len(self._free_rows), waiting)
-            starting = [self._inbox.take() for _ in range(count)]
+            starting = self._pace.take(min(self._slots - len(self._running), len(self._free_rows), waiting))
             # A task's resource use is measured exactly only if it runs alone. So a task that starts alone remembers
             # `started_count`: if that is unchanged when the task ends, no other task has run in the meantime.
-            started_count_if_alone = self._inbox.started_count if count == 1 and not self._running else 0
+            started_count_if_alone = self._inbox.started_count if len(starting) == 1 and not self._running else 0
         now_s = time.monotonic()
         for number, fields in starting:  # `fields` is the `Task` as a list
             row = heapq.heappop(self._free_rows)
@@ -162,6 +163,8 @@ class LoopForm:
             self._table.last_started = number
             task = self._running[number] = CoroutineTask(self._shared, number, row, fields, started_count_if_alone)
             task.asyncio_task = self._loop.create_task(task.run(), context=self._variables.run(variables_for, fields))
+        if starting:
+            self._pace.created()
         if self._is_closing and not self._running and not self._inbox.waiting and not self._finished.done():
             self._finished.set_result(None)
 

@@ -399,6 +399,21 @@ def test_a_coroutine_with_slow_steps_keeps_its_concurrency_away_from_its_neighbo
     assert shared not in loops
 
 
+def test_the_tasks_that_have_not_started_follow_their_handler_out_of_the_shared_loop() -> None:
+    desk = Desk(Handler(name="aio", is_async=True), Handler(name="other", is_async=True))
+    ((shared, _),) = sends(desk.offer("other"))
+    desk.offer("aio", 3)
+    desk.beat(shared, MIB)
+    assert not of(desk.turn(), Recall)
+    desk.core.measured("aio", "", [Sample(2.0, 0.03, 1.97, step_s=0.03)] * 2, 2, desk.now)
+    desk.turn()
+    for _ in range(2):
+        desk.beat(shared, MIB)
+    assert of(desk.turn(), Recall) == [Recall(runner=shared, numbers=[2, 3, 4])]
+    desk.core.returned(shared, [4], desk.now)
+    assert [to for to, _ in sends(desk.turn())] not in ([], [shared])
+
+
 def test_a_task_that_blocks_its_event_loop_finishes_there_and_its_handler_moves_out_in_two_steps() -> None:
     desk = Desk(Handler(name="aio", is_async=True), Handler(name="other", is_async=True))
     for form in (Form.LOOP, Form.IO_PROCESS):
