@@ -43,9 +43,8 @@ fork_if_pid_1()
 from quorate.executor import Executor
 
 executor = Executor()
-executor.start()
 executor.last_will(["sh", "-c", 'sleep 0.5; touch "$0"', sys.argv[1]])
-executor.sources()  # returns once the executor has passed the will on
+executor.start()  # the fork server reads the will before it starts the first worker
 os.kill(os.getpid(), 9)
 """
 
