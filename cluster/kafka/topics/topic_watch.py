@@ -200,10 +200,12 @@ class TopicWatch:
                 if (old := identities.get(topic)) is None:
                     identities[topic] = TopicIdentity(stamp)
                     self._needed |= {topic}
-                # Without topic IDs, only the absence of a topic shows that it was replaced.
-                elif was_missing if stamp is None else stamp != old.stamp:
+                # Without two topic IDs, only the absence of a topic shows that it was replaced.
+                elif was_missing if stamp is None or old.stamp is None else stamp != old.stamp:
                     identities[topic] = TopicIdentity(stamp, old.replacements + 1)
                     replaced.append(topic)
+                elif stamp is not None:  # an upgraded broker may have given the topic its first ID
+                    identities[topic] = old._replace(stamp=stamp)
             if identities == self.identities:
                 return
             self.identities = identities

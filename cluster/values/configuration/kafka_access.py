@@ -14,6 +14,8 @@ from typing import Any, Self
 SECRET_ENDS = (".password", ".secret", ".passphrase", ".pem", ".config")
 SECURITY_PREFIXES = ("security.", "sasl.", "ssl.")
 REMOVE_QUOTES = "remove the quotes, which count as part of the value"
+# A client gives up a silent broker only when a request times out, by default after a minute. Kafka fails over in 9 s.
+DEFAULTS = {"socket.timeout.ms": 10_000}
 
 
 def is_quoted(value: str) -> bool:
@@ -42,14 +44,20 @@ class KafkaAccess:
 
         `kafka_properties.py` has already refused any property that could break a delivery guarantee.
         """
-        return {**own, **dict(self.properties), "bootstrap.servers": self.addresses}
+        return {**DEFAULTS, **own, **dict(self.properties), "bootstrap.servers": self.addresses}
 
     def consumer(self, own: Mapping[str, Any]) -> dict[str, Any]:
         """Return one consumer's configuration.
 
         The group protocol is pinned because librdkafka plans a new default, which rejects `session.timeout.ms`.
+
+        A consumer that asks for end-of-partition events reads from the leader, whatever `client.rack` says. A follower
+        learns late where a partition ends, so a search would miss the newest records and still count as complete.
         """
-        return self.client({**own, "group.protocol": "classic"})
+        settings = self.client({**own, "group.protocol": "classic"})
+        if own.get("enable.partition.eof"):
+            settings.pop("client.rack", None)
+        return settings
 
     def get(self, name: str) -> str:
         """Return a property, or "" if it is not set."""

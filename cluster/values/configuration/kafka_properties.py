@@ -45,6 +45,7 @@ IGNORED = (  # common in generated files, but only of use to Java clients or to 
 IGNORED_PREFIXES = ("schema.registry.", "basic.auth.", "bearer.auth.", "metrics.")
 # The `name=value` options in `sasl.jaas.config`, and the librdkafka properties that they become.
 JAAS_OPTION = re.compile(r"""(\w+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^\s;]+)""")
+JAAS_EXTENSION = "extension_"  # the prefix of SASL extensions, such as Confluent Cloud's logical cluster
 JAAS_PROPERTIES = {
     "username": "sasl.username",
     "password": "sasl.password",
@@ -235,6 +236,9 @@ def _translated(properties: Mapping[str, str]) -> dict[str, str]:
         if "clientId" in options:
             found.setdefault("sasl.oauthbearer.method", "oidc")
         found |= {JAAS_PROPERTIES[name]: value for name, value in options.items() if name in JAAS_PROPERTIES}
+        extensions = [f"{name}={value}" for name, value in options.items() if name.startswith(JAAS_EXTENSION)]
+        if extensions:
+            found.setdefault("sasl.oauthbearer.extensions", ",".join(one[len(JAAS_EXTENSION) :] for one in extensions))
     return found
 
 

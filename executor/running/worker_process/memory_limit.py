@@ -37,7 +37,8 @@ class MemoryWatch:
             # A new subprocess is skipped: between `vfork` and `exec`, it reports its parent's memory as its own.
             for pid in worker_of.keys() & self._previous_subprocesses:
                 # Only private pages count, so that those inherited through `fork` do not count twice.
-                used[worker_of[pid]] += _field_bytes(f"/proc/{pid}/smaps_rollup", b"Private_Dirty:")
+                private = _field_bytes(f"/proc/{pid}/smaps_rollup", b"Private_Dirty:")
+                used[worker_of[pid]] += private or resident_bytes(pid)  # gVisor lacks that file
             self._previous_subprocesses = worker_of.keys()
         return used
 

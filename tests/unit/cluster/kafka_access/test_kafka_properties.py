@@ -145,7 +145,8 @@ def test_no_secret_is_shown_by_what_holds_it() -> None:
 
 
 def test_a_client_gets_all_but_the_addresses_from_its_caller_first() -> None:
-    assert KafkaAccess.of("h:1").client({"group.id": "g"}) == {"group.id": "g", "bootstrap.servers": "h:1"}
+    settings = KafkaAccess.of("h:1").client({"group.id": "g"})
+    assert settings == {"group.id": "g", "bootstrap.servers": "h:1", "socket.timeout.ms": 10_000}
     assert KafkaAccess("h:1", (("linger.ms", "9"),)).client({"linger.ms": 1})["linger.ms"] == "9"
 
 
@@ -211,3 +212,15 @@ def test_one_error_names_every_invalid_property_as_it_was_written(tmp_path: Path
         connect(kafka_access("", given(tmp_path, f"bootstrap.servers=127.0.0.1:1\n{lines}"), {}), 0)
     assert said in str(refused.value)
     assert "hunter2" not in str(refused.value)
+
+
+def test_the_extensions_of_an_oauth_login_are_kept():
+    login = "OAuthBearerLoginModule required clientId='id' extension_logicalCluster='lkc-1' extension_pool=\"p-2\";"
+    access = kafka_access("a:1", None, {"sasl.jaas.config": login})
+    assert access.get("sasl.oauthbearer.extensions") == "logicalCluster=lkc-1,pool=p-2"
+
+
+def test_only_consumers_that_need_no_end_of_partition_read_from_followers():
+    access = kafka_access("a:1", None, {"client.rack": "b"})
+    assert access.consumer({})["client.rack"] == "b"
+    assert "client.rack" not in access.consumer({"enable.partition.eof": True})
