@@ -127,7 +127,17 @@ class Progress:
             return True
         if task.expires_s and world.now > task.at_s + task.delay_s + task.expires_s:
             return True
+        if self._waits_for_another_retry(key, task):
+            return True
         return self._is_settling(key, task) or (bool(task.order) and self._has_predecessor(key, task))
+
+    def _waits_for_another_retry(self, key: int, task: Submit) -> bool:
+        """A node retries the tasks of failed batches in one call at a time."""
+        world, failures = self._world, self._world.invariants.failures
+        return bool(world.handlers[task.handler].batch and failures[key]) and any(
+            run.key != key and failures[run.key] and run.node.flow.is_running(key) and run.key in world.submits
+            for run in world.invariants.runs
+        )
 
     def _is_settling(self, key: int, task: Submit) -> bool:
         world, claim = self._world, self._world.ledger.machine.claims.get(key)

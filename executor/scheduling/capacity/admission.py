@@ -47,6 +47,9 @@ class _PoolUse:
     queued: int = 0
 
 
+ISOLATED = "tasks that may have crashed a worker or failed a batch are retried in isolation first"
+
+
 class Capacity:
     """How many more tasks an executor could start now, or within about 25 ms of work.
 
@@ -135,7 +138,8 @@ class Capacity:
             return min(reached, key=attrgetter("limit"))._replace(note=profile.note)
         if profile.burst is not None and self._free_tokens(handler, profile.burst) <= 0:
             return profile.rate
-        return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value, note=profile.note)
+        note = ISOLATED if profile.handler_kind in snapshot.isolated else profile.note
+        return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value, note=note)
 
     def is_full(self, handler: str, kind: str = "") -> bool:
         """Return whether no slot is free for these tasks, whatever their handler's own limits.
