@@ -16,6 +16,7 @@ from quorate.cluster.node.lifecycle.events import (
     MarkAnswered,
     RecordsArrived,
     ReleaseAnswered,
+    RunsSucceeded,
 )
 from quorate.cluster.node.lifecycle.instructions import Instruction
 from quorate.cluster.node.lifecycle.instructions import Run as RunTasks
@@ -29,6 +30,7 @@ from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
 from quorate.executor import Guarantee, Task
 from tests.dispatch.limits import PURGED_TENANT, LimitChecker
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, POISON, PURGED, RENAMED, TENANT_LIMIT
+from tests.dispatch.successes import SuccessChecker
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
@@ -74,6 +76,7 @@ class Invariants:
         self.acknowledged: dict[int, float] = {}
         self.checks: Counter[str] = Counter()
         self.limits = LimitChecker(world)
+        self.successes = SuccessChecker(world)
         self.has_faults = not world.scenario.is_connected
 
     def must_fail(self, key: int) -> bool:
@@ -92,6 +95,9 @@ class Invariants:
                 for record in event.records:
                     self._check_tenant(record)
                     self._world.operator.pausing.dispatched(node, record.task.key)
+            case RunsSucceeded():
+                for fault in filter(None, (self.successes.fault(node, key) for key in event.keys)):
+                    raise Violation(fault)
             case ClaimAnswered():
                 self.checks.update(f"claim {answer.kind.name}" for answer in event.answers)
             case FailAnswered() | ReleaseAnswered():
@@ -133,6 +139,7 @@ class Invariants:
             raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
         for task in tasks:
             self._check_claim(task)
+            self.successes.started(task.key)
             self.runs.append(Run(task.key, node, task.lease))
             self._world.debouncing.started(task.key, node.flow.envelope(task.key))
             self.started(node, task.key, node.flow.envelope(task.key).after)
@@ -149,6 +156,8 @@ class Invariants:
     def ended(self, node: Node, task: Task, *, has_failed: bool) -> None:
         self.runs.remove(Run(task.key, node, task.lease))
         self.failures[task.key] += has_failed
+        if not has_failed:
+            self.successes.ended(node, task.key)
         if node.is_alive and task.key in node.flow._tasks._cancels._cancelled:
             self._interrupted.setdefault(task.key, set()).add(node)
 

@@ -33,6 +33,7 @@ from tests.dispatch.limit_pausing import PAUSING_MUTANTS
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.progress_mutants import PROGRESS_MUTANTS
 from tests.dispatch.scenario import Scenario
+from tests.dispatch.successes import GATHERING_MUTANTS
 
 _visit, _events, _take, _checkpoint = Sweep.visit, RecordClassifier.events, Index.take, Partition._checkpoint
 _admit, _head, _assign = Delivery.admit, Ordering._head, Scanner.assign
@@ -180,4 +181,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         (InFlight, "bytes_allowed", lambda self, handler: self._bytes_left), "started late", scenario.large_arguments
     ),
 }
-MUTANTS |= PROGRESS_MUTANTS | DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS
+MUTANTS |= PROGRESS_MUTANTS | DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS | GATHERING_MUTANTS

@@ -23,7 +23,7 @@ CASES = (
     *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
     *(f"reason {name}" for name in ("HANDLER_PAUSED", "NAMED_LIMIT", "TENANT_NAMED_LIMIT", "CHECK", "BUSY", "ORDER")),
-    *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause"),
+    *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause", "gathered"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )

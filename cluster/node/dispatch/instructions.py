@@ -84,6 +84,12 @@ class RequestPermits(NamedTuple):
     command: list[Any]
 
 
+class Hurry(NamedTuple):
+    """Do not gather the outcomes of these tasks, because a caller on another node waits for them."""
+
+    keys: Sequence[int]
+
+
 class Permit(NamedTuple):
     """Let these claimed tasks run, because they now have their permits. This answers `TaskQueues.await_permits`."""
 
@@ -128,6 +134,7 @@ Effect = (
     | Send
     | Propose
     | RequestPermits
+    | Hurry
     | Permit
     | Withdraw
     | TierResult

@@ -73,7 +73,13 @@ class Holding(NamedTuple):
     numbers: Sequence[int]
 
 
-Message = Offers | Ask | Loan | Settle | Holding
+class Awaited(NamedTuple):
+    """Any node's notice that a caller waits for these tasks, so that their outcomes must not be held back."""
+
+    keys: Sequence[int]
+
+
+Message = Offers | Ask | Loan | Settle | Holding | Awaited
 
 
 def encode_message(message: Message) -> bytes:
@@ -118,6 +124,8 @@ def _message(fields: Any) -> Message | None:
             return Settle(number, finished, returned)
         case ["Holding", numbers, *_] if _are_counts(numbers):
             return Holding(numbers)
+        case ["Awaited", keys, *_] if _are_counts(keys):
+            return Awaited(keys)
     return None
 
 

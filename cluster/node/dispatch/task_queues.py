@@ -35,6 +35,7 @@ from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
     Discard,
+    Hurry,
     Instruction,
     Ledger,
     NodeState,
@@ -192,6 +193,8 @@ class TaskQueues:
                 self._borrow(peer, message)
             case loans.Settle() | loans.Holding():
                 self._lender.receive(peer, message, now)
+            case loans.Awaited(keys=keys):
+                return [*self._take_instructions(), Hurry(keys)]
         return self._take_instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:

@@ -37,6 +37,7 @@ from quorate.cluster.node.dispatch.instructions import (
     Deliver,
     Discard,
     Effect,
+    Hurry,
     Instruction,
     Permit,
     Propose,
@@ -47,6 +48,7 @@ from quorate.cluster.node.dispatch.instructions import (
     Vanished,
     Withdraw,
 )
+from quorate.cluster.node.dispatch.loan_messages import Awaited, encode_message
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, PermitsAnswer, Running, Signal
 from quorate.cluster.node.flow.node_state import WAITING_STATES, FlowContext
@@ -158,9 +160,12 @@ class FlowThread:
         """Whether `note_waiter` was called recently."""
         return time.monotonic() < self._waiters_expected_until
 
-    def note_waiter(self) -> None:
-        """Note that a caller is waiting for a task to finish. For a while, marks are then sent without delay."""
-        self._waiters_expected_until = time.monotonic() + WAITERS_EXPECTED_S
+    def note_waiter(self, keys: Sequence[int]) -> None:
+        """Note that a caller waits for these tasks. They are not gathered, and for a while no mark is held back."""
+        now = time.monotonic()
+        self._waiters_expected_until = now + WAITERS_EXPECTED_S
+        if self._tasks.gathering.note_wait(keys, now):
+            self._inbox.wake()
 
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks if there is capacity. The delayer is later told to complete or give back each one."""
@@ -220,6 +225,8 @@ class FlowThread:
         tasks.state.is_drained = self.is_drained or tasks.is_stopping
         self._permits.account.tick(now, wall_ms)
         tasks.apply_cancellations(now)
+        if awaited := tasks.gathering.announcement(now, self._context.ledger.executed):
+            self._execute([Send(peer, encode_message(Awaited(awaited))) for peer in tasks.state.peers()], now)
         for item in items:
             self._handle_item(item, now, wall_ms)
         for copy, positions in self._copies.stored(now):
@@ -231,7 +238,7 @@ class FlowThread:
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
         # Marks may be held back to batch them, unless a caller on any node or a partition handover is waiting for them.
         has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
-        tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over)
+        tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over, has_backlog=bool(self.waiting))
         self._report_settled(now)  # dispatching and `tasks.turn` may have settled more records
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
         if self._permits and self._permits.is_look_due(now):
@@ -322,6 +329,8 @@ class FlowThread:
                 self._context.ledger.command_future(command)
             case RequestPermits(number=number, command=command):
                 self._context.ledger.command_future(command).add_done_callback(partial(self._answered, number))
+            case Hurry(keys=keys):
+                tasks.gathering.awaited(keys, now)
             case Permit(keys=keys):
                 tasks.permit(keys, now)
             case Withdraw(keys=keys, has_expired=has_expired):

@@ -18,6 +18,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.cancels.cancel_reporter import CancelReporter
 from quorate.cluster.node.dispatch.instructions import AssignmentId
+from quorate.cluster.node.flow.gathering import GATHERED_MAX, Gathering
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
@@ -52,6 +53,7 @@ class TasksInFlight:
         state: A view of the node's current state, such as which queues are paused.
         classifier: Decodes dispatched records, and decides which need a claim.
         settled: The records whose tasks have finished or were given back. The caller reads and clears this list.
+        gathering: The successes that have not been passed to `life` yet.
         is_stopping: True once the node is stopping, after which nothing is offered to the executor.
     """
 
@@ -74,7 +76,7 @@ class TasksInFlight:
             ledger, executor, self.life, retry_planner, ReliableStore(producer, wake), history_buffer, wake=wake
         )
         self.settled = self._driver.settled
-        self.wait_s = self._driver.wait_s
+        self.gathering = Gathering()
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_executor_full = False
         self._offered_under: OperatorRules | None = None  # the rules at the last `_offer`
@@ -122,6 +124,7 @@ class TasksInFlight:
         Call this first in each turn, so that no task starts after the node has acknowledged its cancellation.
         """
         if self._cancels.refresh():
+            self._release_gathered(now)
             self._driver.handle(CancelsChanged(keys=self._cancels.unwanted()), now)
 
     def deliver(self, events: Iterable[Arrival], now: float) -> None:
@@ -135,12 +138,37 @@ class TasksInFlight:
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
         """Handle runs that returned None. `run_s` has the run times of those that took a millisecond or more."""
         self._cancels.ended(keys)
-        self._driver.succeeded(keys, run_s, now)
+        if self._can_gather(keys, now):
+            self.gathering.add((Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys), now)
+        else:
+            self._driver.succeeded(keys, run_s, now)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
         """Handle any other outcomes of runs and checks."""
         self._cancels.ended(outcome.key for outcome in outcomes if outcome.status is not Status.RETURNED)
-        self._driver.ended(outcomes, now)
+        successes = [each.key for each in outcomes if each.status is Status.DONE and each.checked is None]
+        if len(successes) == len(outcomes) and self._can_gather(successes, now):
+            self.gathering.add(outcomes, now)
+        else:
+            self._driver.ended(outcomes, now)
+
+    def _can_gather(self, keys: Sequence[int], now: float) -> bool:
+        """Return whether nothing is waiting for these successes: no caller, successor, limit or cancellation."""
+        return 0 < len(keys) < GATHERED_MAX and all(
+            (record := self.life.record(key)) is not None
+            and self.gathering.can_wait(record, now)
+            and key not in self.state.permits
+            and not self._cancels.is_cancelled(key)
+            for key in keys
+        )
+
+    def _release_gathered(self, now: float) -> None:
+        if self.gathering.outcomes:
+            self._driver.ended(self.gathering.take(), now)
+
+    def wait_s(self, now: float, longest_s: float) -> float:
+        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
+        return self._driver.wait_s(now, min(longest_s, max(0.0, self.gathering.due_s - now)))
 
     def awaiting_permits(self) -> list[RawRecords]:
         """Refund the permits of tasks that have started waiting for their check, and return the tasks that need one."""
@@ -167,17 +195,23 @@ class TasksInFlight:
 
     def revoke(self, assignment_id: AssignmentId, now: float) -> None:
         """Stop starting the tasks of a partition or loan that has ended, and claim the running ones."""
+        self._release_gathered(now)
         self._driver.handle(Revoked(assignment_id=assignment_id), now)
 
     def stopping(self, now: float) -> None:
         """Give back the tasks that have not started, because the node is stopping."""
+        self._release_gathered(now)
         self._driver.handle(Stopping(), now)
 
-    def turn(self, now: float, *, has_mark_waiters: bool) -> None:
+    def turn(self, now: float, *, has_mark_waiters: bool, has_backlog: bool) -> None:
         """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
 
         `has_mark_waiters` says whether anything may be waiting for a mark, such as a client that wants a result.
+        `has_backlog` says whether more tasks are waiting to start on this node.
         """
+        is_last = not has_backlog and len(self.gathering.outcomes) >= len(self.life)  # no further success can join
+        if now >= self.gathering.due_s or is_last or self.is_stopping:
+            self._release_gathered(now)
         self._driver.turn(now, has_mark_waiters=has_mark_waiters or self.is_stopping)
         self._offer(now)
         self._cancels.turn(now)

@@ -172,7 +172,7 @@ class NodeTasks:
         return self._waiters.unfinished(keys)
 
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
-        self._flow.note_waiter()  # for a while, the nodes then send outcomes to the ledger without delay
+        self._flow.note_waiter(keys)
         self._waiters.add(keys, timeout_s, callback)
 
     def output(self, key: int) -> OutputView | None:

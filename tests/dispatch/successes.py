@@ -1,0 +1,114 @@
+"""Checks how long a node gathers a success before it acts on it, and adds callers that wait for some tasks."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Any
+
+from quorate.cluster.node.flow import gathering
+from quorate.cluster.node.flow.gathering import Gathering
+from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.executor import Guarantee, Limit
+from tests.dispatch.mutant import Mutant
+from tests.dispatch.scenario import LIMITED, PLAIN, Scenario, Submit
+
+if TYPE_CHECKING:
+    from tests.dispatch.node import Node
+    from tests.dispatch.world import World
+
+SLACK_S = 0.03  # the turns of the executor and the flow thread
+GATHER_S, FRESH_S = 0.1, 0.45
+ANNOUNCED_S = 0.4  # by then every node knows of a wait
+AWAITED_EVERY = 5
+
+
+class SuccessChecker:
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._ended_s: dict[tuple[Node, int], float] = {}
+        self._awaited_s: dict[int, float] = {}
+        self._started_s: dict[int, float] = {}
+
+    def started(self, key: int) -> None:
+        """Let a caller wait for some tasks, on one of the voters, which are connected to all nodes."""
+        world = self._world
+        self._started_s[key] = world.now
+        voters = world.living()[: world.scenario.nodes]
+        if key % AWAITED_EVERY == 0 and voters:
+            voters[key // AWAITED_EVERY % len(voters)].flow._tasks.gathering.note_wait([key], world.now)
+            self._awaited_s[key] = world.now
+
+    def ended(self, node: Node, key: int) -> None:
+        self._ended_s[node, key] = self._world.now
+
+    def fault(self, node: Node, key: int) -> str:
+        """Return what is wrong with the time at which the node has acted on this success, if anything."""
+        world = self._world
+        ended_s = self._ended_s.pop((node, key), None)
+        if ended_s is None or world.invariants.has_faults or node.workers.is_remote or key not in world.submits:
+            return ""
+        delay_s, why = world.now - ended_s, self._why_urgent(key, ended_s)
+        world.invariants.checks["gathered"] += delay_s > SLACK_S
+        if delay_s > SLACK_S + (0.0 if why else GATHER_S):
+            return f"success held back: key {key} for {delay_s:.3f} s on {node.name}, which is {why or 'too long'}"
+        return ""
+
+    def _why_urgent(self, key: int, ended_s: float) -> str:
+        world, task = self._world, self._world.submits[key]
+        declared = world.handlers.get(task.handler)
+        reasons = {
+            "ordered": task.order,
+            "limited": declared and any(limit.concurrency and limit.scope == "cluster" for limit in declared.limits),
+            "at-most-once": world.invariants.guarantee(key) is Guarantee.AT_MOST_ONCE,
+            "awaited": ANNOUNCED_S < ended_s - self._awaited_s.get(key, ended_s) < gathering.AWAITED_S,
+            "fresh": ended_s - task.at_s < FRESH_S and self._had_no_backlog(key, task),
+        }
+        return next((name for name, holds in reasons.items() if holds), "")
+
+    def _had_no_backlog(self, key: int, task: Submit) -> bool:
+        """Return whether the task found its queue empty. Otherwise it can share the age of older tasks."""
+        earlier = (other for other, each in self._world.submits.items() if each.at_s <= task.at_s and other != key)
+        return task.at_s > 1.5 and all(self._started_s.get(other, math.inf) < task.at_s - 0.1 for other in earlier)
+
+
+def backlog(seed: int, run_s: float = 0.02, **options: Any) -> Scenario:
+    """Return a backlog of tasks that finish one at a time."""
+    submits = [Submit(run_s=run_s * (1 + number % 7 / 7), **{"handler": PLAIN} | options) for number in range(60)]
+    limits = {LIMITED: {"limits": (Limit("four", concurrency=4),)}}
+    return Scenario(seed=seed, submits=submits, slots=2, handlers=limits)
+
+
+_can_wait = Gathering.can_wait
+
+
+def _ignoring(change: Any) -> tuple[Any, str, Any]:
+    return Gathering, "can_wait", lambda self, record, now: _can_wait(self, change(record), now)
+
+
+def _despite_permits(self: TasksInFlight, keys: Any, now: float) -> bool:
+    return bool(keys) and all(self.gathering.can_wait(self.life.record(key), now) for key in keys)
+
+
+def _unordered(record: Any) -> Any:
+    return record._replace(origin=record.origin._replace(queue=record.origin.queue._replace(ordered=False)))
+
+
+def _fresh_beside_long(seed: int) -> Scenario:
+    return Scenario(seed=seed, submits=[Submit(PLAIN, 0.0, run_s=5.0), Submit(PLAIN, 3.0)], nodes=1)
+
+
+def _two_orders(seed: int) -> Scenario:
+    submits = [Submit(PLAIN, run_s=0.2 + order / 50, order=order) for order in (1, 2) for _ in range(8)]
+    return Scenario(seed=seed, submits=submits, nodes=1)
+
+
+HELD = "success held back"
+GATHERING_MUTANTS = {
+    "a-success-is-gathered-too-long": Mutant((gathering, "GATHER_S", 1.0), HELD, lambda seed: backlog(seed, 0.3)),
+    "a-fresh-task-is-gathered": Mutant((gathering, "FRESH_S", 0.0), HELD, _fresh_beside_long),
+    "an-ordered-task-is-gathered": Mutant(_ignoring(_unordered), HELD, _two_orders),
+    "a-limited-task-is-gathered": Mutant(
+        (TasksInFlight, "_can_gather", _despite_permits), HELD, lambda seed: backlog(seed, 0.3, handler=LIMITED)
+    ),
+    "a-wait-is-not-announced": Mutant((gathering, "ANNOUNCE_AFTER_S", 60.0), HELD, lambda seed: backlog(seed, 0.6)),
+}
