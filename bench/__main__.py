@@ -22,6 +22,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "noop": 600,
     "submit": 300,
     "cost": 300,
+    "ordinary": 600,
     "scale": 600,
     "page": 300,
     "latency": 300,

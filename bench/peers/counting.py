@@ -1,4 +1,4 @@
-"""Counts the runs of no-op tasks cheaply, in one memory-mapped file per worker process.
+"""Counts the runs of tasks cheaply, in one memory-mapped file per worker process.
 
 The workers of other task queues import this module in their own virtual environments, so it must depend only on the
 standard library. The files are in the directory $BENCH_COUNTS.
@@ -10,8 +10,10 @@ import mmap
 import os
 import struct
 import threading
+import time
 from pathlib import Path
 
+ORDINARY_S = 0.02
 _COUNT = struct.Struct("<Q")
 _lock = threading.Lock()
 _mapped: dict[int, mmap.mmap] = {}  # by process ID, so that a forked worker gets its own file
@@ -38,3 +40,10 @@ def runs(directory: Path) -> int:
     """Return the total number of runs in all processes."""
     counts = (file.read_bytes() for file in directory.iterdir())
     return sum(_COUNT.unpack(one)[0] for one in counts if len(one) == _COUNT.size)
+
+
+def ordinary_task() -> int:
+    """Wait for `ORDINARY_S`, count the run and return a value. This is the task of `bench.ordinary`."""
+    time.sleep(ORDINARY_S)
+    count_run()
+    return 1

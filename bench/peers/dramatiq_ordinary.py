@@ -1,0 +1,8 @@
+"""The task of `bench.ordinary` in Dramatiq, on the broker of `dramatiq_results.py`."""
+
+import dramatiq
+
+from bench.peers.counting import ordinary_task
+from bench.peers.dramatiq_results import broker
+
+submit = dramatiq.actor(ordinary_task, broker=broker, store_results=True).send
