@@ -59,7 +59,6 @@ class MessageDispatch:
                     message.gil_wait_s,
                     now,
                     stuck=message.stuck,
-                    abandoned=message.abandoned,
                     busy_cores=message.busy_cores,
                     programs={seq: ProgramsUse(*use) for seq, *use in message.programs},
                 )

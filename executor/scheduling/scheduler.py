@@ -196,14 +196,12 @@ class Scheduler:
         now: float,
         *,
         stuck: int = 0,
-        abandoned: int = 0,
         busy_cores: float | None = None,
         programs: Mapping[int, ProgramsUse] | None = None,
     ) -> None:
         """Handle a heartbeat, which arrives twice per second.
 
         `stuck` identifies the task that blocks the runner's event loop, and is 0 if no task does.
-        `abandoned` counts the tasks that ignored an interrupt and are still running.
         `busy_cores` is how many cores the runner and its programs have needed since the last heartbeat.
         `programs` is what the programs of its tasks use, by `Task.seq`.
         """
@@ -212,7 +210,7 @@ class Scheduler:
         pool, record = self._runners[runner]
         record.busy_cores = busy_cores
         self._program_watch.heartbeat(record, programs or {})
-        self._upkeep.heartbeat(pool, record, rss_bytes, gil_wait_s, abandoned, now)
+        self._upkeep.heartbeat(pool, record, rss_bytes, gil_wait_s, now)
         self._apply_label_changes(self._overrun_watch.inspect_heartbeat(pool, record, stuck, now), now)
         if pool.form is Form.LOOP:
             self._overrun_watch.recall_moved(pool, record, self.backlog)

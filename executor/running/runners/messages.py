@@ -102,7 +102,6 @@ class Heartbeat:
         rss_bytes: Its resident memory.
         gil_wait_s: How long one of its threads had to wait for the GIL after a short sleep.
         stuck: The number of the task that blocks its event loop, 0 if it is not blocked, or -1 if no task is known.
-        abandoned: The count of abandoned tasks that are still running.
         busy_cores: How many cores it and the programs that it has started have needed since its last heartbeat.
         programs_bytes: The resident memory of those programs.
         programs: `Task.seq` and the fields of a `ProgramsUse`, for each task that has programs.
@@ -111,7 +110,6 @@ class Heartbeat:
     rss_bytes: int
     gil_wait_s: float
     stuck: int
-    abandoned: int
     busy_cores: float
     programs_bytes: int
     programs: Sequence[Sequence[int]]
@@ -166,23 +164,13 @@ def parse_message(message: Message) -> RunnerMessage:
             return TasksDone(numbers=numbers, samples=samples)
         case ["ended", list(rows)] if all(map(_is_row, rows)):
             return TasksEnded(rows=rows)
-        case [
-            "beat",
-            int(rss),
-            float(gil_wait_s),
-            int(stuck),
-            int(abandoned),
-            float(cores),
-            int(total),
-            list(tasks),
-        ] if isfinite(gil_wait_s + cores) and all(
-            type(row) is list and [*map(type, row)] == [int] * 3 for row in tasks
-        ):
+        case ["beat", int(rss), float(gil_wait_s), int(stuck), float(cores), int(total), list(tasks)] if isfinite(
+            gil_wait_s + cores
+        ) and all(type(row) is list and [*map(type, row)] == [int] * 3 for row in tasks):
             return Heartbeat(
                 rss_bytes=rss,
                 gil_wait_s=gil_wait_s,
                 stuck=stuck,
-                abandoned=abandoned,
                 busy_cores=cores,
                 programs_bytes=total,
                 programs=tasks,

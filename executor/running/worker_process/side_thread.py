@@ -38,16 +38,13 @@ class WorkerForm(Protocol):
     """The part of a worker that runs tasks (see `forms/`), as the side thread sees it. No member may wait for a task.
 
     `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `recall` gives back tasks
-    that have not started. Each heartbeat reports `blocking_task`, the number of the task that blocks the event loop or
-    0, and `abandoned`, the count of tasks that ignored a timeout or cancellation and are still running.
+    that have not started. Each heartbeat reports `blocking_task`: the task that blocks the event loop, or 0.
     """
 
     @property
     def tick_interval_s(self) -> float: ...
     @property
     def blocking_task(self) -> int: ...
-    @property
-    def abandoned(self) -> int: ...
 
     def recall(self, numbers: list[int]) -> list[int]: ...
     def cancel(self, number: int, why: type[TaskCancelled | ShutdownInterrupt]) -> None: ...
@@ -149,7 +146,7 @@ class SideThread:
                 next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
                 if now_s >= next_beat_s:
                     self._probe(clocks)
-                    own = resident_bytes(os.getpid()), self.probe_s, form.blocking_task, form.abandoned
+                    own = resident_bytes(os.getpid()), self.probe_s, form.blocking_task
                     self._messages.append(["beat", *own, *tree.read()])
                     if texts := self._output.unfinished():
                         self._messages.append(["output", texts])

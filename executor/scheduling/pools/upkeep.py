@@ -46,7 +46,6 @@ SEPARATE_LOOPS_MIN = 4  # these share the slots of one loop, so that fewer tasks
 STARTUP_S_MAX = 300.0  # time limit for imports and start hooks, which may load a large model
 RSS_GROWTH_BYTES_MAX = 300 * 1024 * 1024  # a runner that grows by more is replaced
 BUSY_GROWTH_S = 300.0  # a runner whose tasks always overlap is replaced once that growth has lasted this long
-ABANDONED_MAX = 8  # a process with this many threads that could not be stopped is replaced
 JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced at the same time
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
 
@@ -177,13 +176,8 @@ class Upkeep:
         if sizing is not None and samples:
             sizing.measured(samples, count)
 
-    def heartbeat(
-        self, pool: Pool, runner: RunnerLoad, rss_bytes: int, gil_wait_s: float, abandoned: int, now: float
-    ) -> None:
-        """Record a runner's heartbeat, and replace the runner if it has abandoned too many threads.
-
-        `gil_wait_s` is how long its threads wait for the GIL. `abandoned` counts threads that could not be stopped.
-        """
+    def heartbeat(self, pool: Pool, runner: RunnerLoad, rss_bytes: int, gil_wait_s: float, now: float) -> None:
+        """Record a runner's heartbeat. `gil_wait_s` is how long its threads wait for the GIL."""
         runner.rss_bytes = rss_bytes
         sizing = self._sizings.get(pool)
         if sizing is not None:
@@ -192,9 +186,6 @@ class Upkeep:
             runner.grown_since_s = None
         elif runner.grown_since_s is None:
             runner.grown_since_s = now
-        if abandoned >= ABANDONED_MAX:
-            why = f"{abandoned} of its threads were abandoned and are still running"
-            self.replace(runner, why, "give blocking calls a timeout, or declare `isolate=True`", now)
 
     def needs_memory_reading(self, pool: Pool, runner: RunnerLoad) -> bool:
         """Return whether a reading of the runner's memory would now set its baseline, or show whether it leaks.

@@ -32,7 +32,7 @@ def reports(number: int, seconds: float, text: str) -> list[list[Any]]:
         ["done", [number], [[number, *sample]]],
         ["ended", [row]],
         ["abandoned", [row]],
-        ["beat", 1000, seconds, number, 0, seconds, 0, [[number, 1000, 1]]],
+        ["beat", 1000, seconds, number, seconds, 0, [[number, 1000, 1]]],
         ["stopped", [number]],
         ["recalled", [number]],
         ["progress", number, seconds, None, text],

@@ -74,10 +74,6 @@ class LoopForm:
         self._pulses_at_last_tick = 0
         self._stalled_ticks = 0  # consecutive ticks at which `_pulses` had not increased
 
-    @property
-    def abandoned(self) -> int:
-        return len(self._abandoned)
-
     def check_loop(self) -> None:
         """Raise `HandlerLoadError` if the imports or start hooks have made it impossible to run the loop."""
         with contextlib.suppress(RuntimeError):  # the usual case: no loop is running

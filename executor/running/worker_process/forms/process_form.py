@@ -54,10 +54,7 @@ IDLE_TICK_S = 0.5
 class ProcessForm:
     """Runs tasks on the main thread. The side thread calls `recall`, `cancel`, `resize` and `tick`."""
 
-    # Every form's heartbeat reports hanging tasks in these two attributes. Here they are always 0, because the node
-    # detects a hanging task through the slot table.
-    blocking_task = 0
-    abandoned = 0
+    blocking_task = 0  # always 0, because the node detects a hanging task through the slot table
 
     def __init__(self, services: WorkerServices) -> None:
         self._services = services

@@ -63,7 +63,6 @@ class ThreadsForm:
         self._slots = slots
         self._threads: set[TaskThread] = set()
         self._parked: list[TaskThread] = []  # idle threads, reused last in, first out for warm caches
-        self.abandoned = 0  # the count of abandoned threads that are still running
         self._running = 0  # the count of running tasks, without abandoned ones
         self._brief_count = 0  # running tasks that are brief
         self._is_checking_stalls = False  # a task or a result is waiting for a brief task to end
@@ -172,7 +171,6 @@ class ThreadsForm:
         assert thread.interrupted is not None
         self._threads.discard(thread)
         thread.is_abandoned = True
-        self.abandoned += 1
         self._table.numbers[thread.row] = 0
         self._services.abandon(thread.task)  # a thread that waits for a program cannot receive its interrupt
         self._results.abandon(
@@ -291,7 +289,6 @@ class ThreadsForm:
     def _end_abandoned(self, thread: TaskThread) -> None:
         """Report that an abandoned thread has finally stopped, and free its row."""
         with self._lock:
-            self.abandoned -= 1
             heapq.heappush(self._free_rows, thread.row)
         self._results.stopped.append(thread.number)
         self._flush()

@@ -14,7 +14,7 @@ from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.overrun_watch import BLOCKED_S_MAX, HARD_AFTER_S
 from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
 from quorate.executor.scheduling.pools.replacements import REPEATED, WINDOW_S
-from quorate.executor.scheduling.pools.upkeep import ABANDONED_MAX, BUSY_GROWTH_S, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
+from quorate.executor.scheduling.pools.upkeep import BUSY_GROWTH_S, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Limits, Sample, Status, Task
@@ -334,12 +334,10 @@ def test_a_runner_that_says_nothing_is_given_up() -> None:
     assert (kill.runner, kill.number) == (start.runner, None)
 
 
-def test_a_runner_with_many_abandoned_threads_finishes_and_ends() -> None:
+def test_a_retired_runner_keeps_its_tasks_and_is_replaced() -> None:
     desk = Desk(SHORT, workers=1)
     ((runner, _),) = sends(desk.offer("short"))
-    desk.beat(runner, MIB, abandoned=ABANDONED_MAX - 1)
-    assert not desk.turn()
-    desk.beat(runner, MIB, abandoned=ABANDONED_MAX)
+    desk.core.retire(runner, "a task did not stop", desk.now)
     assert [type(each) for each in desk.turn()] == [Drain, Start]
     assert len(desk.core.numbers(runner)) == 1
 
