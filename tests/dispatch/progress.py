@@ -88,7 +88,8 @@ class Progress:
                 if node is not None:
                     batch = world.handlers[task.handler].batch
                     allowed_s = IDLE_S + (batch.wait_s if batch else 0.0)
-                    yield key, (allowed_s, f"idle wait: key {key} of {task.handler} could start on {node.name}")
+                    message = f"idle wait: key {key} of {task.handler} could start on {node.name}"
+                    yield (key, world.invariants.starts[key]), (allowed_s, message)  # a run can fit between two looks
         for node in world.living():
             for handler, reason, _ in node.flow.summary.reasons:
                 world.invariants.checks[f"reason {reason.cause.name}"] += 1

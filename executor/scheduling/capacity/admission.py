@@ -107,7 +107,9 @@ class Capacity:
             return 0
         slot_room = self._slot_room(profile, profile.handler_kind)
         room = self._within_limits(profile, _task_load(profile), slot_room)
-        return self._batch_room(profile, room) if profile.batch_size else room
+        if not profile.batch_size or (room <= 0 and self._pool(profile).state.failure):
+            return room  # without workers, not even a partly filled batch takes more tasks
+        return self._batch_room(profile, room)
 
     def obstacle(self, handler: str, kind: str = "") -> Obstacle | None:
         """Return why no more tasks of a handler and kind can start now, or `None` if one can.

@@ -223,3 +223,13 @@ def test_an_outage_gets_single_calls_at_a_falling_rate_until_one_succeeds() -> N
     desk.core.measured("bulk", "", [Sample(0.05, 0.0)], 1, desk.now)
     assert capacity(desk).room("bulk") >= SIZE - 1
     assert desk.core.backlog.rates == {}
+
+
+def test_a_partly_filled_batch_has_no_room_while_the_workers_fail() -> None:
+    desk = desk_of(BULK)
+    desk.importing.add(Form.PROCESS)
+    for runner in desk.core.runners():
+        desk.core.gone(runner.number, desk.now, early=True, why="the model is missing")
+    reserved = capacity(desk)
+    reserved.reserve("bulk", "", 1)
+    assert reserved.room("bulk") == 0
