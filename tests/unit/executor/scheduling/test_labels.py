@@ -501,7 +501,7 @@ def test_handlers_that_never_ended_a_run_have_no_label() -> None:
 def test_every_change_of_lane_is_told_and_nothing_else(events: list[tuple[str, str, float, int]]) -> None:
     handlers = [Handler(name="a"), Handler(name="b", is_async=True), Handler(name="c", lane=Lane.CPU_LONG)]
     labels = labels_of(*handlers)
-    seen = {name: (labels.lane(name, ""), labels.form(name, "")) for name in "abc"}
+    seen = {name: labels._assignment(name, "") for name in "abc"}
     now = 0.0
     for event, name, number, count in events:
         match event:
@@ -516,10 +516,10 @@ def test_every_change_of_lane_is_told_and_nothing_else(events: list[tuple[str, s
             case _:
                 changes = labels.set_peer_labels([told(name, list(Lane)[count])])
         for change in changes:
-            shown = (change.lane, labels.form(change.handler, ""))
+            shown = (change.lane, labels.form(change.handler, ""), labels.is_separate(change.handler, ""))
             assert shown != seen[change.handler]
             seen[change.handler] = shown
-        assert seen == {each: (labels.lane(each, ""), labels.form(each, "")) for each in "abc"}
+        assert seen == {each: labels._assignment(each, "") for each in "abc"}
         assert labels.lane("c", "") is Lane.CPU_LONG
         for each in labels.labels():
             assert 1 <= labels.batch_tasks(each.handler, "") <= 256
