@@ -335,9 +335,9 @@ class MemoryTasks:
 
     def _read(self, task: StoredTask) -> Record:
         """Read the record as a node does."""
-        envelope = decode_envelope(task.value)
-        queue = QueueId(envelope.handler, priority=task.priority, tenant=tenant_of(envelope.options))
-        origin = RecordOrigin(queue, topic=NODE, partition=0, assignment=0)
+        origin = RecordOrigin(
+            QueueId(self.handler_of(task.key), priority=task.priority), topic=NODE, partition=0, assignment=0
+        )
         records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0])
         [event] = self._classifier.events(records, claims={})
         if not isinstance(event, RecordsArrived) or event.records[0].disposal is not None:

@@ -20,6 +20,7 @@ from quorate.cluster.values.formats.envelope import (
     METADATA_BYTES_MAX,
     ORDER,
     TENANT,
+    TENANT_ID,
     TRACE,
     Envelope,
     encode_envelope,
@@ -171,7 +172,7 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
 
 
 def tenant_digest(tenant: str) -> str:
-    """Return the hash that is stored in place of a tenant ID, or "" if there is no tenant."""
+    """Return the hash that identifies a tenant in queues and limits, or "" if there is no tenant."""
     return tenant and blake2b(tenant.encode(), digest_size=TENANT_DIGEST_BYTES).hexdigest()
 
 
@@ -180,14 +181,16 @@ def encode_new_task(
 ) -> bytes:
     """Return the task's envelope. Raises `RecordError`.
 
-    The tenant is normally stored in a header that the caller adds. For a record without that header, such as a delayed
-    task, `with_tenant` stores it in the envelope instead.
+    The tenant's digest is normally stored in a header that the caller adds. For a record without that header, such as
+    a delayed task, `with_tenant` stores it in the envelope instead.
     """
     if len(task.arguments) > PAYLOAD_BYTES_MAX:
         raise RecordError(
             f"a task of handler {task.handler!r} has {len(task.arguments)} bytes of arguments, but the limit is "
             f"{PAYLOAD_BYTES_MAX}; store the data elsewhere and send a reference to it"
         )
+    if task.tenant:
+        options = {**options, TENANT_ID: task.tenant}
     if with_tenant and task.tenant:
         options = {**options, TENANT: tenant_digest(task.tenant)}
     if task.order_key or task.debounce_key:

@@ -45,6 +45,7 @@ from quorate.cluster.values.formats.envelope import (
     expiry_of,
     metadata_of,
     retried_keys_of,
+    tenant_id_of,
     trace_of,
 )
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
@@ -148,7 +149,7 @@ class RecordClassifier:
             interruption = NO_INTERRUPTION
             if evidence is not None and claim is not None and claim.after == envelope.after:  # a claim on this record
                 interruption = evidence.interruption(claim, suspicion)
-            task = _task(key, envelope, origin, records.stored_s)
+            task = _task(key, envelope, origin.queue.priority, records.stored_s)
             needs_claim, retry_of = disposal is None and not may_skip_claim, retried_keys_of(options)
             # A record that cannot run may be stale, and must then not dead-letter a task whose retry is pending.
             needs_claim |= disposal is not None and disposal.outcome is Outcome.DEAD
@@ -163,7 +164,7 @@ def _similarity(batch: tuple[RawRecords, object]) -> tuple[str, str, bool]:
     return records.origin.queue.handler, records.origin.queue.priority, records.must_claim
 
 
-def _task(key: int, envelope: Envelope, origin: RecordOrigin, stored_s: float) -> Task:
+def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
     options, is_retry = envelope.options, envelope.after > 0
     return _new(
         Task,
@@ -174,7 +175,7 @@ def _task(key: int, envelope: Envelope, origin: RecordOrigin, stored_s: float) -
             envelope.handler,
             envelope.arguments,
             envelope.kind,
-            LEVELS[origin.queue.priority],
+            LEVELS[priority],
             0,  # lease
             expiry_of(options),
             stored_s,
@@ -182,7 +183,7 @@ def _task(key: int, envelope: Envelope, origin: RecordOrigin, stored_s: float) -
             trace_of(options),
             metadata_of(options),
             setbacks_of(options) if is_retry else 0,
-            origin.queue.tenant,
+            tenant_id_of(options),
             failures_of(envelope).get(DEFAULT_RULE, 0) if is_retry else 0,
         ),
     )
@@ -213,7 +214,7 @@ def _plain_records(
         repeat(""),  # trace
         repeat(b""),  # metadata
         zeros,  # setbacks
-        chain.from_iterable(map(repeat, [origin.queue.tenant for origin in origins], sizes)),
+        repeat(""),  # tenant
         zeros,  # failures
     )
     record_columns: tuple[Iterable[Any], ...] = (

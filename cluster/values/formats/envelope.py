@@ -48,6 +48,7 @@ GUARANTEE = "guarantee"  # the guarantee that the submit requested, if it differ
 # Renaming a handler can overwrite `GUARANTEE` in its tasks. This option then keeps the original value, or "" if none.
 ORIGINAL_GUARANTEE = "asked"
 TENANT = "tenant"  # the digest of the tenant ID; omitted if the record's queue header has it (`log_record.py`)
+TENANT_ID = "tenant_id"  # the tenant ID itself, for the handler's context
 ORDER = "order"  # the digest of the order key, a positive integer; tasks that share one run in order
 COST = "cost"  # the units that the task uses of weighted limits; omitted if it is 1
 REVISION = "revision"  # of a debounced task, which has one record per submit; only one revision runs
@@ -121,6 +122,11 @@ class Envelope:
 def tenant_of(options: Mapping[str, Any]) -> str:
     """Return the digest of the tenant ID, or "" if there is no tenant."""
     found = options.get(TENANT, "")
+    return found if type(found) is str else ""
+
+
+def tenant_id_of(options: Mapping[str, Any]) -> str:
+    found = options.get(TENANT_ID, "")
     return found if type(found) is str else ""
 
 

@@ -1,0 +1,38 @@
+"""The tenant, the priority and the last attempt reach the handler, on a node and in the in-memory cluster."""
+
+import pytest
+
+from quorate import Client, Retry, RetryLater, handler
+from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.testing import MemoryClient
+
+pytestmark = pytest.mark.integration
+
+
+@handler(name="until_last_attempt", retry=Retry(max_attempts=3, base_s=0.01))
+def until_last_attempt(context):
+    if context.attempt == 1:
+        raise RetryLater(0)  # uses no attempt
+    if not context.is_last_attempt:
+        raise ConnectionError
+    return [context.tenant, context.priority, context.attempt]
+
+
+def describe(client):
+    return client.options(tenant="acme", priority="low").submit(until_last_attempt).result(60)
+
+
+def test_on_a_node(kafka, topic_prefix, tmp_path):
+    cluster = LocalCluster(
+        tmp_path, 1, ("tests.contracts.runs.test_context_on_nodes",), kafka=kafka, prefix=topic_prefix
+    )
+    try:
+        with Client(cluster.up()["nodes"][0]["api"]) as client:
+            assert describe(client) == ["acme", "low", 4]
+    finally:
+        cluster.down()
+
+
+def test_in_memory():
+    with MemoryClient(at_once=True) as client:
+        assert describe(client) == ["acme", "low", 4]
