@@ -11,6 +11,7 @@ import pytest
 from quorate.executor import Batch, Capacity, Handler
 from quorate.executor.scheduling.backlog import QUEUE_IDLE_S
 from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
+from quorate.executor.scheduling.capacity_view import FAILED_STARTS_MAX
 from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX
 from quorate.executor.scheduling.pools.instructions import Instruction
 from quorate.executor.values.task import Form, Lane, Level, Limits, Sample
@@ -228,8 +229,10 @@ def test_an_outage_gets_single_calls_at_a_falling_rate_until_one_succeeds() -> N
 def test_a_partly_filled_batch_has_no_room_while_the_workers_fail() -> None:
     desk = desk_of(BULK)
     desk.importing.add(Form.PROCESS)
-    for runner in desk.core.runners():
-        desk.core.gone(runner.number, desk.now, early=True, why="the model is missing")
+    for _ in range(FAILED_STARTS_MAX):
+        desk.turn(desk.now + 60.0)
+        for runner in desk.core.runners():
+            desk.core.gone(runner.number, desk.now, early=True, why="the model is missing")
     reserved = capacity(desk)
     reserved.reserve("bulk", "", 1)
     assert reserved.room("bulk") == 0
