@@ -10,7 +10,7 @@ from quorate.cluster.node.flow.gathering import Gathering
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.executor import Guarantee, Limit
 from tests.dispatch.mutant import Mutant
-from tests.dispatch.scenario import LIMITED, PLAIN, Scenario, Submit
+from tests.dispatch.scenario import PLAIN, Scenario, Submit
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
@@ -71,11 +71,10 @@ class SuccessChecker:
         return task.at_s > 1.5 and all(self._started_s.get(other, math.inf) < task.at_s - 0.1 for other in earlier)
 
 
-def backlog(seed: int, run_s: float = 0.02, **options: Any) -> Scenario:
-    """Return a backlog of tasks that finish one at a time."""
-    submits = [Submit(run_s=run_s * (1 + number % 7 / 7), **{"handler": PLAIN} | options) for number in range(60)]
-    limits = {LIMITED: {"limits": (Limit("four", concurrency=4),)}}
-    return Scenario(seed=seed, submits=submits, slots=2, handlers=limits)
+def backlog(seed: int, run_s: float, **options: Any) -> Scenario:
+    """Return a backlog of tasks that finish one at a time. `options` are those of their handler."""
+    submits = [Submit(PLAIN, run_s=run_s * (1 + number % 7 / 7)) for number in range(60)]
+    return Scenario(seed=seed, submits=submits, slots=2, handlers={PLAIN: options})
 
 
 _can_wait = Gathering.can_wait
@@ -108,7 +107,9 @@ GATHERING_MUTANTS = {
     "a-fresh-task-is-gathered": Mutant((gathering, "FRESH_S", 0.0), HELD, _fresh_beside_long),
     "an-ordered-task-is-gathered": Mutant(_ignoring(_unordered), HELD, _two_orders),
     "a-limited-task-is-gathered": Mutant(
-        (TasksInFlight, "_can_gather", _despite_permits), HELD, lambda seed: backlog(seed, 0.3, handler=LIMITED)
+        (TasksInFlight, "_can_gather", _despite_permits),
+        HELD,
+        lambda seed: backlog(seed, 0.3, limits=[Limit("four", concurrency=4)]),
     ),
     "a-wait-is-not-announced": Mutant((gathering, "ANNOUNCE_AFTER_S", 60.0), HELD, lambda seed: backlog(seed, 0.6)),
 }
