@@ -49,6 +49,7 @@ STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE_FIRST_S = 0.05
 PAUSE_MAX_S = 1.0
 RESULT_PAUSE_S = 0.05  # a node learns that a task has finished before it has read the result from Kafka
+LAST_MOMENT_S = 0.6  # a node that cannot complete a call says why up to half a second before the deadline
 RESULT_GRACE_S = 5.0  # the longest wait for the result of a task that has finished
 KEYS_LISTED_MAX = 5  # keys shown in the message of `WaitTimeout`
 LAST_ERROR_KEYS_MAX = 100  # tasks that `last_error` examines
@@ -341,8 +342,9 @@ class Conversation:
                 return answer
             except Unavailable as error:
                 refused_connections += isinstance(error, NobodyThere)
-                # An error after the deadline is probably our own timeout, so an earlier error says more.
-                if last_error is None or self.clock() < deadline:
+                # A request that had little time, or that ended at the deadline, has probably failed only for that
+                # reason. An earlier error then says more.
+                if last_error is None or (left_s > LAST_MOMENT_S and self.clock() < deadline):
                     last_error = error
             self.use_next_node()
             failures += 1

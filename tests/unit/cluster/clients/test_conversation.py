@@ -78,6 +78,18 @@ def test_a_try_that_the_deadline_cuts_off_does_not_hide_what_a_node_has_said() -
         steps.throw(Unavailable("a:1 did not answer in time"))
 
 
+def test_a_request_in_the_last_moment_does_not_hide_the_reason_for_an_earlier_failure() -> None:
+    now = 0.0
+    steps = Conversation(["a:1"], keys_block=1, clock=lambda: now).call("Members", None, 5.0)
+    next(steps)
+    for now, error in ((4.5, "the disk is full"), (4.9, "no time was left")):  # noqa: B007  # the clock reads `now`
+        steps.throw(Unavailable(error))
+        steps.send(None)
+    now = 5.0
+    with pytest.raises(Unavailable, match="last error: the disk is full"):
+        steps.throw(Unavailable("a:1 did not answer in time"))
+
+
 @pytest.mark.parametrize(("has_met", "given_up_at_s"), [(False, STARTING_S), (True, 30.0)])
 def test_where_no_node_ever_answered_and_nobody_listens_the_client_gives_up_soon(
     has_met: bool, given_up_at_s: float
