@@ -163,7 +163,8 @@ class Conversation:
                 deadline = self.clock() + timeout_s
             if not repeat.isdisjoint(pending):  # some tasks are to be sent again
                 self.use_next_node()  # before the deadline check, so that the next call does not start at a slow node
-                if self.clock() + pause_s >= deadline:
+                # A request in the last moment would only replace the node's explanation with a timeout.
+                if self.clock() + pause_s >= deadline - min(LAST_MOMENT_S, timeout_s / 3):
                     break
                 yield Pause(pause_s=pause_s)
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)

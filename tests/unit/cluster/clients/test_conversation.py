@@ -167,3 +167,16 @@ def test_a_timeout_says_if_some_tasks_were_not_checked(count: int, text: str) ->
     next(steps)
     with pytest.raises(WaitTimeout, match=text):
         steps.send(pb.WaitResponse(open_keys=[7]))
+
+
+def test_a_submit_that_a_node_could_not_complete_in_time_keeps_its_reason() -> None:
+    now = 0.0
+    steps = Conversation(["a:1"], keys_block=1, clock=lambda: now).submit(
+        [NewTask(handler="h", arguments=b"", key=7)], 5.0
+    )
+    next(steps)
+    now = 4.5
+    answer = Submitted(key=7, error="the disk is full", code="unavailable")
+    with pytest.raises(StopIteration) as end:
+        steps.send(wire.submitted_to_message([answer]))
+    assert end.value.value == [answer]
