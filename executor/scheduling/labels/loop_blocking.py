@@ -57,7 +57,7 @@ class LoopBlocking:
             self.placement, self.why, self._quick_runs = placement, why, 0
 
     def _count_quick_run(self, sample: Sample) -> None:
-        if self.placement is Placement.PROCESSES:  # steps are not measured there, so the CPU time stands in for them
+        if self.placement is Placement.PROCESSES:  # a process measures no steps, so compare the CPU time instead
             is_quick = max(sample.step_s, sample.cpu_s) <= LONG_STEP_S
         else:
             is_quick = sample.step_s <= SLOW_STEP_S
