@@ -8,7 +8,6 @@ application's modules in an in-memory file, which the node passes to each later 
 from __future__ import annotations
 
 import fcntl
-import marshal
 import os
 import sys
 import time
@@ -18,6 +17,8 @@ from importlib.machinery import ModuleSpec, SourceFileLoader
 from importlib.util import spec_from_file_location
 from pathlib import Path
 from types import CodeType, ModuleType
+
+import msgpack
 
 SAVED_BYTES_MAX = 32 << 20  # a larger application is not saved, and is always read from disk
 LIBRARY_FOLDERS = frozenset({"site-packages", "dist-packages"})
@@ -39,8 +40,9 @@ class SavedModules:
         self._fd, self._started_ns, self._preloaded = fd, time.time_ns(), set(sys.modules)
         self._saved: dict[str, tuple[str, bytes]] = {}  # the path and text, by module name
         os.set_inheritable(fd, False)
-        with suppress(EOFError, ValueError):  # nothing is saved yet, or only a part
-            self._saved = marshal.loads(os.pread(fd, os.fstat(fd).st_size, 0))
+        with suppress(ValueError):  # nothing is saved yet, or only a part
+            data = os.pread(fd, os.fstat(fd).st_size, 0)
+            self._saved = msgpack.unpackb(data, use_list=False, unicode_errors="surrogateescape")
             sys.meta_path.insert(0, self)
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
@@ -59,7 +61,7 @@ class SavedModules:
             if not self._saved and (modules := self._read_imported(handler_modules)):
                 fcntl.lockf(self._fd, fcntl.LOCK_EX)  # several workers may start together
                 os.ftruncate(self._fd, 0)
-                os.pwrite(self._fd, marshal.dumps(modules), 0)
+                os.pwrite(self._fd, msgpack.packb(modules, unicode_errors="surrogateescape"), 0)
         os.close(self._fd)
 
     def _read_imported(self, handler_modules: Sequence[str]) -> dict[str, tuple[str, bytes]]:
