@@ -6,6 +6,7 @@ module fails instead. $QUORATE_KAFKA names a running broker to use instead of st
 
 from __future__ import annotations
 
+import gc
 import os
 import tempfile
 import uuid
@@ -67,6 +68,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         timeout_s = marker.args[0] if marker else 0
         longest_s[item.path] = max(longest_s.get(item.path, 0), timeout_s if timeout_s >= LONG_TIMEOUT_S else 0)
     items.sort(key=lambda item: -longest_s[item.path])
+
+
+@pytest.fixture(scope="module", autouse=True)
+def short_garbage_collections() -> None:
+    """Exempt the collected tests and imported modules, or a full collection stalls all threads for over half a second."""
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
