@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from quorate.consensus.ledger.claim import TAKEN, Claim, ClaimKind, ClaimState, Decision, Doubt
     from quorate.consensus.ledger.commands import FIRST_FOREIGN_OPCODE, CommandRefused
     from quorate.consensus.ledger.executed import Outcome
+    from quorate.consensus.ledger.key_set import KeySet
     from quorate.consensus.ledger.marks import CancelKind, DoubleEffect
     from quorate.consensus.ledger.shares import Share
     from quorate.consensus.ledger.single_ledger import SingleLedger
@@ -75,6 +76,7 @@ __all__ = [
     "ExecuteAnswer",
     "InvalidArgument",
     "KeyService",
+    "KeySet",
     "LedgerStatistics",
     "MadeCertificate",
     "NoQuorum",
@@ -114,6 +116,7 @@ _LAZY_MODULES = {
     "ExecuteAnswer": "quorate.consensus.operations",
     "FIRST_FOREIGN_OPCODE": "quorate.consensus.ledger.commands",
     "KeyService": "quorate.consensus.key_service",
+    "KeySet": "quorate.consensus.ledger.key_set",
     "LedgerStatistics": "quorate.consensus.views",
     "MadeCertificate": "quorate.consensus.transport.authority",
     "Outcome": "quorate.consensus.ledger.executed",

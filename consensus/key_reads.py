@@ -16,13 +16,14 @@ The one method that does not read is `broadcast_status`, the counterpart of `pee
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from quorate.consensus import arguments
 from quorate.consensus.errors import Refused
 from quorate.consensus.ledger.bindings import Binding
 from quorate.consensus.ledger.claim import Claim, Doubt
 from quorate.consensus.ledger.executed import Outcome
+from quorate.consensus.ledger.key_set import KeySet
 from quorate.consensus.ledger.marks import DoubleEffect
 from quorate.consensus.ledger.shares import Share
 from quorate.consensus.replica.raft_thread import RaftThread
@@ -56,6 +57,15 @@ class KeyReads:
         keys = arguments.keys(keys)
         found = self._started().ledger.executed.among(keys)
         return [key in found for key in keys] if found else [False] * len(keys)
+
+    def executed_in(self, keys: KeySet, outcomes: Collection[Outcome] = ()) -> KeySet:
+        """Return the executed keys of a set. This takes microseconds even for a million adjacent keys.
+
+        Args:
+            keys: The keys to look up.
+            outcomes: If any are given, return only the keys with one of these outcomes.
+        """
+        return self._started().ledger.executed.within(keys, outcomes)
 
     def outcome(self, key: int) -> Outcome | None:
         """Return the outcome of a key, according to the local replica.

@@ -86,6 +86,9 @@ if TYPE_CHECKING:
     from quorate.executor.values.encoding.time_zones import without_repairs as without_repairs
     from quorate.executor.values.histogram import EDGES_S as EDGES_S
     from quorate.executor.values.histogram import Histogram as Histogram
+    from quorate.executor.values.key_sequence import key_runs as key_runs
+    from quorate.executor.values.key_sequence import pack_keys as pack_keys
+    from quorate.executor.values.key_sequence import unpack_keys as unpack_keys
     from quorate.executor.values.stats import RunningTask as RunningTask
     from quorate.executor.values.task import LogForm as LogForm
     from quorate.executor.values.text.log_lines import LoggedTask as LoggedTask
@@ -151,6 +154,7 @@ _NAMES = {  # module -> the names that it provides
     "values.encoding.plain_values": ("DEPTH_MAX", "nearest_value"),
     "values.encoding.time_zones": ("MARKER", "join_zones", "split_zones", "without_repairs"),
     "values.histogram": ("EDGES_S", "Histogram"),
+    "values.key_sequence": ("key_runs", "pack_keys", "unpack_keys"),
     "values.stats": ("RunningTask",),
     "values.task": ("LogForm",),
     "values.text.log_lines": ("LoggedTask", "log_formatter"),

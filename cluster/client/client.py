@@ -205,6 +205,10 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
           until it starts. The last submit sets its arguments and restarts its delay. Such tasks never run concurrently.
         - `max_delay_s`: The longest delay of a debounced task, counted from its first submit. The default, 0, means no
           limit.
+        - `after`: A handle, a group, a key, or a list of these. The task starts when all of those tasks have finished, and
+          finds their keys in `context.after`. It cannot be combined with `order_key` or `debounce_key`.
+        - `run_if`: With `after`, `"succeeded"` (the default) dead-letters the task unless all of them have succeeded.
+          `"finished"` runs it in any case, and `"failed"` cancels it if all have succeeded.
         - `kind`: A category of the handler's work whose cost is measured separately, at most 100 characters.
         - `unique`: An idempotency key for deduplication, at most 1,000 characters. Submits with the same value, to any
           node, are one task.

@@ -276,6 +276,21 @@ class TaskGroup(_Group[TaskHandle]):
         while remaining:
             yield from map(_finished, self._run(self._follower.next_ended(remaining, timeout_s)))
 
+    def values(self, timeout_s: float = TIMEOUT_S) -> list[Any]:
+        """Wait for all tasks and return their results in the order of the group, or raise the first error.
+
+        Args:
+            timeout_s: How long to wait for the whole group, in seconds.
+
+        Raises:
+            TaskDead: A task failed permanently, expired or was cancelled.
+            ResultGone: A task succeeded, but its result has expired or could not be serialized.
+            WaitTimeout: Some tasks did not finish in time. They are not cancelled.
+            Unavailable: No node responded.
+        """
+        by_key = {one.key: _value(one) for one in self.results(timeout_s)}
+        return [by_key[key] for key in self.keys]
+
     def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
         """Cancel all tasks of the group, as `TaskHandle.cancel` does.
 
@@ -322,9 +337,21 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
             for one in await self._run(self._follower.next_ended(remaining, timeout_s)):
                 yield _finished(one)
 
+    async def values(self, timeout_s: float = TIMEOUT_S) -> list[Any]:
+        """Wait for all tasks and return their results in order, or raise the first error. See `TaskGroup.values`."""
+        by_key = {one.key: _value(one) async for one in self.results(timeout_s)}
+        return [by_key[key] for key in self.keys]
+
     async def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
         """Cancel all tasks of the group. See `TaskGroup.cancel`."""
         return await self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
+
+
+def _value(one: Finished) -> Any:
+    if one.error is not None:
+        one.error.add_note(f"This is the error of task {one.key}.")
+        raise one.error
+    return one.value
 
 
 def _finished(one: EndedTask) -> Finished:

@@ -241,6 +241,7 @@ class Parts:
             writes_task_log=upgrade.writes_task_log,  # whether tasks go to the task topic, or to the legacy topics
             may_issue_keys=self._ownership.is_confirmed.wait,
             absent=lambda: absent_handlers.day_by_handler,
+            before_0_5=other_nodes.before_0_5,
             debounced=DebouncedSubmits(
                 prefix,
                 ledger,
@@ -277,7 +278,13 @@ class Parts:
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
         waiters = Waiters(ledger.executed, core.is_closing, failed)
-        ledger.on_change = waiters.ledger_changed
+
+        def ledger_changed() -> None:
+            waiters.ledger_changed()
+            flow.ledger_changed()
+
+        ledger.on_change = ledger_changed
+        flow.follow_dead_letters(self._results.is_discarded)
         task_states = NodeTasks(  # answers queries about tasks' states and results
             settings.name,
             ledger,
@@ -320,6 +327,7 @@ class Parts:
                 peer_queries,
                 limits=limits.state,
                 lane_for=lane_for,
+                is_discarded=self._results.is_discarded,
             ),
             cancels=Cancels(settings.name, ledger, core.cancels, self._history),
             dead=dead,

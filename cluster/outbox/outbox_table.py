@@ -25,6 +25,7 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, NamedTuple
 
+from quorate.cluster.values.dependencies import why_not_after
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
@@ -159,7 +160,7 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
     """
     if task.priority not in PRIORITIES:
         raise Refused(f"priority {task.priority!r}: use one of {', '.join(PRIORITIES)}")
-    if reason := why_not_ordered(task) or why_not_debounced(task):
+    if reason := why_not_ordered(task) or why_not_debounced(task) or why_not_after(task):
         raise Refused(reason)
     due_ms, expires_ms = times_of(task, now_ms)
     options = {
@@ -171,6 +172,8 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
         options["trace"] = task.trace
     if task.metadata:
         options["metadata"] = b64encode(task.metadata).decode()
+    if task.after:
+        options["after"] = b64encode(task.after).decode()
     if due_ms is not None and task.debounce_key:
         options["delay_s"] = task.delay_s
     elif due_ms is not None:
@@ -245,11 +248,13 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         parsed["unsure"] = tuple(parsed.get("unsure", ()))
         parsed["trace"] = valid_trace(parsed.get("trace"))
         parsed["metadata"] = b64decode(parsed.get("metadata", ""), validate=True)
+        parsed["after"] = b64decode(parsed.get("after", ""), validate=True)
     except (TypeError, ValueError, RecursionError):
         return None
     times = parsed.get("at_ms", 0), parsed.get("expires_ms", 0)
     has_valid_times = all(isinstance(time_ms, int) and time_ms.bit_length() <= 64 for time_ms in times)
-    has_valid_options = isinstance(parsed.get("order_key", ""), str) and not why_invalid_cost(parsed.get("cost", 1))
+    has_valid_texts = all(isinstance(parsed.get(name, ""), str) for name in ("order_key", "run_if"))
+    has_valid_options = has_valid_texts and not why_invalid_cost(parsed.get("cost", 1))
     has_valid_debouncing = isinstance(parsed.get("debounce_key", ""), str) and all(
         isinstance(parsed.get(name, 0), int | float) for name in ("delay_s", "max_delay_s")
     )

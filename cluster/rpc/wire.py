@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import Any
 
 from quorate.cluster.rpc import quorate_pb2 as pb
+from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE
 from quorate.cluster.values.refusals import DEBOUNCING_NEEDS_UPGRADE
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix
 from quorate.cluster.values.task import (
@@ -31,6 +32,7 @@ KEYS_MAX = 8192  # task IDs per Reserve call; a fast client uses this many in a 
 TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread is busy with one caller
 # A node before 0.4 ignores `debounce_key`. This prefix makes the priority invalid for it, so that it refuses the task.
 DEBOUNCED_PREFIX = "debounced/"
+AFTER_PREFIX = "after/"  # the same for `after` and a node before 0.5
 
 
 # The names of the task options, their defaults, and the values that protobuf returns for them when they are unset.
@@ -70,6 +72,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
                     setattr(one, name, value)
             if task.debounce_key:
                 one.priority = DEBOUNCED_PREFIX + task.priority
+            elif task.after:
+                one.priority = AFTER_PREFIX + task.priority
     return request
 
 
@@ -94,6 +98,8 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     values = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
     if message.debounce_key:
         values["priority"] = values["priority"].removeprefix(DEBOUNCED_PREFIX)
+    elif message.after:
+        values["priority"] = values["priority"].removeprefix(AFTER_PREFIX)
     return NewTask(
         handler=message.handler,
         arguments=arguments,
@@ -122,6 +128,8 @@ def submitted_from_message(message: pb.Submitted) -> Submitted:
         return Submitted(key=message.key, was_bound=message.was_bound, warning=message.warning)
     if message.error.startswith(f"priority '{DEBOUNCED_PREFIX}"):
         return Submitted(key=message.key, error=DEBOUNCING_NEEDS_UPGRADE, code="unavailable")
+    if message.error.startswith(f"priority '{AFTER_PREFIX}"):
+        return Submitted(key=message.key, error=AFTER_NEEDS_UPGRADE, code="unavailable")
     return Submitted(key=message.key, error=message.error, code=message.code, retry_after_s=message.retry_after_s)
 
 

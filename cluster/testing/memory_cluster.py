@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from quorate.cluster.node.dependencies.reports import awaited_by
 from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
 from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
@@ -52,6 +53,7 @@ from quorate.cluster.values.views import (
 )
 from quorate.consensus import CommandRefused, SingleLedger
 from quorate.executor import Handler, decode_arguments
+from quorate.executor.internal_api import unpack_keys
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,11 +200,17 @@ class MemoryCluster(MemoryQueues):
         runs = self.history(
             TaskFilter(keys=(key,)), cursor="", limit=len(self.tasks.ended_runs), timeout_s=timeout_s
         ).runs
-        facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs)
+        task = self.tasks.unfinished.get(key)
+        envelope = None if task is None else decode_envelope(task.value)
+        awaited = None if envelope is None else awaited_by(envelope, self._ledger, self.tasks.discarded.__contains__)
+        if awaited is not None:
+            unsubmitted = [each for each in awaited.keys if not self.tasks.has(each)]
+            awaited = awaited._replace(statuses=list(map(self.tasks.status, awaited.keys)), unsubmitted=unsubmitted)
+        facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs, awaited=awaited)
         whys = explain(facts, utc_offset_s)
         if status.state is TaskState.WAITING and self.tasks.paused_until_ms(key):
             whys = (WhyView(code="named-limit", sentence="the task is waiting for a named limit that is paused"),)
-        elif status.state is TaskState.WAITING:
+        elif status.state is TaskState.WAITING and not awaited:
             whys = (
                 WhyView(
                     code="recorded",
@@ -218,8 +226,7 @@ class MemoryCluster(MemoryQueues):
             whys=whys,
             runs=runs,
         )
-        task = self.tasks.unfinished.get(key)
-        return with_last_failure(view, status, None if task is None else decode_envelope(task.value))
+        return with_last_failure(view, status, envelope)
 
     def add_schedule(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
         return self.recurring.add(schedule, is_replacing=is_replacing, who=who)
@@ -268,4 +275,6 @@ def _submitted_task(task: NewTask, key: int, args: list[Any], kwargs: dict[str, 
         for option in TASK_OPTIONS
         if getattr(task, option.name) != option.default
     }
+    if task.after:
+        options["after"] = unpack_keys(task.after)
     return SubmittedTask(task.handler, tuple(args), kwargs, options, key)

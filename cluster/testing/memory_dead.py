@@ -10,6 +10,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead
+from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
 from quorate.cluster.testing.memory_tasks import MemoryTasks
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
@@ -17,6 +18,8 @@ from quorate.cluster.values.formats.envelope import encode_envelope, encode_key
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import SingleLedger
+
+FOREVER_MS = 1 << 61
 
 
 class MemoryDead:
@@ -45,14 +48,17 @@ class MemoryDead:
             return SettledView(key=view.key, place=view.place, error=f"already resolved: {view.settled}")
         if verb is Verb.RETRY and found.envelope is not None:
             new_key = self._ledger.reserve(1).start
-            tasks.store(
-                new_key, encode_envelope(retry_of_dead(found.envelope, view.key, self._now_ms())), found.priority
-            )
+            self._ledger.bind(f"{DEAD_VALUE}{view.key}", new_key, FOREVER_MS, now_ms=self._now_ms())
+            envelope = awaiting_retries(found.envelope, self._ledger, self._settled.__contains__)
+            tasks.store(new_key, encode_envelope(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
+        else:
+            tasks.discarded.add(view.key)
         settlement = Settlement(
             verb=verb, place=view.place, who=who or "unknown", at_ms=self._now_ms(), new_key=new_key
         )
         self.append(view.key, encode_settlement(settlement))
         self._settled.add(view.key)
+        tasks.wake_dependents(view.key)
         return SettledView(key=view.key, place=view.place, new_key=new_key)
 
     def _find(self, chosen: DeadFilter) -> list[FoundDead]:

@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from functools import partial
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
+from quorate.cluster.node.dependencies.dead_hooks import hook_envelope
+from quorate.cluster.node.dependencies.verdict import Cancel, Fail, Replace, Start, Wait, WaitForRetry, judge, rewritten
 from quorate.cluster.node.lifecycle.events import (
     CancelsChanged,
     CheckAnswered,
@@ -36,21 +38,29 @@ from quorate.cluster.node.limits.limit_pauses import FOREVER_MS, LimitPauses
 from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.node.ordering.bursts import BurstTable
 from quorate.cluster.node.permits.needs import needs_of, refuse_cost
-from quorate.cluster.node.retries.retry_record import RetryPlanner, last_error, last_traceback, setbacks_of
+from quorate.cluster.node.retries.retry_record import (
+    HEADROOM_BYTES,
+    RetryPlanner,
+    last_error,
+    last_traceback,
+    setbacks_of,
+)
 from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
 from quorate.cluster.node.task_status.claim_status import claimed_status
 from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.testing.memory_bursts import MemoryBursts
+from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, tenant_of
+from quorate.cluster.values.formats.envelope import DOOMED, decode_envelope, encode_envelope, encode_key, tenant_of
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.cluster.values.refusals import (
     encode_new_task,
+    refuse_after,
     refuse_key,
     refuse_names,
     refuse_options,
@@ -84,6 +94,7 @@ class StoredTask:
     due_ms: int
     # Tasks that share an order key run one at a time, oldest first. This is the digest of that key, or 0 for none.
     order_digest: int = 0
+    is_blocked: bool = False  # by its dependencies
     doubt_reason: str = ""
     run_s: float = 0.0  # duration of its last run
 
@@ -125,6 +136,8 @@ class MemoryTasks:
         # For each order digest, the keys of its unfinished tasks, oldest first. The inner dict is an ordered set.
         self._keys_by_order: dict[int, dict[int, None]] = {}
         self._due: list[tuple[int, int]] = []  # a heap of (due time, key); some of the tasks may have finished since
+        self._dependents: dict[int, list[int]] = {}  # the blocked keys, by the key that each watches
+        self.discarded: set[int] = set()  # the dead tasks that were discarded
         self._results: dict[int, bytes] = {}
         self._dead_letters: dict[int, StoreDead] = {}
         self.ended_runs: list[EndedRun] = []  # in the order in which they ended
@@ -164,6 +177,7 @@ class MemoryTasks:
             return Submitted(key=task.key, error=str(error), code="invalid")
         first_unissued_key = self._ledger.high_water()
         refused = refuse_options(task, now_ms) or refuse_key(task.key, first_unissued_key)
+        refused = refused or refuse_after(task, first_unissued_key)
         if task.cost != 1 and not refused:
             refused = refuse_cost(task, [self._handlers[task.handler].limits], NO_RULES)
         if refused is not None:
@@ -215,7 +229,33 @@ class MemoryTasks:
         self.unfinished[key] = stored
         if stored.order_digest:
             self._keys_by_order.setdefault(stored.order_digest, {})[key] = None
-        heapq.heappush(self._due, (stored.due_ms, key))
+        self._judge(stored)
+
+    def wake_dependents(self, key: int) -> None:
+        """Judge the tasks that wait for `key` again, because it has finished, or was retried or discarded."""
+        for task in filter(None, map(self.unfinished.get, self._dependents.pop(key, ()))):
+            self._judge(task)
+
+    def _judge(self, task: StoredTask) -> None:
+        """Queue a task, unless its dependencies block or cancel it."""
+        envelope, task.is_blocked = decode_envelope(task.value), False
+        dependencies = dependencies_of(envelope.options)
+        match verdict := judge(dependencies, self._ledger, self.discarded.__contains__) if dependencies else Start():
+            case Wait(key=key) | WaitForRetry(key=key):
+                task.is_blocked = True
+                self._dependents.setdefault(key, []).append(task.key)
+                if envelope.expires_ms:
+                    heapq.heappush(self._due, (envelope.expires_ms, task.key))
+            case Cancel():
+                self.cancel(task.key)
+            case Replace():
+                task.value = encode_envelope(rewritten(envelope, verdict), headroom_bytes=HEADROOM_BYTES)
+                self._judge(task)
+            case Fail():
+                task.value = encode_envelope(rewritten(envelope, verdict), headroom_bytes=HEADROOM_BYTES)
+                heapq.heappush(self._due, (task.due_ms, task.key))
+            case Start():
+                heapq.heappush(self._due, (task.due_ms, task.key))
 
     def make_due(self, key: int) -> bool:
         """Make a delayed task or a retry due now. Return False for any other key."""
@@ -270,7 +310,7 @@ class MemoryTasks:
     def is_runnable(self, key: int, *, early: bool) -> bool:
         """Return whether the task's next attempt can start now. `early` ignores its due time and paused limits."""
         task = self.unfinished.get(key)
-        if task is None:
+        if task is None or (task.is_blocked and not 0 < decode_envelope(task.value).expires_ms <= self._now_ms()):
             return False
         if task.order_digest and key != next(iter(self._keys_by_order[task.order_digest])):
             return False  # an older task with the same order key is unfinished
@@ -340,7 +380,8 @@ class MemoryTasks:
         )
         records = RawRecords(origin, keys=[encode_key(task.key)], values=[task.value], offsets=[0])
         [event] = self._classifier.events(records, claims={})
-        if not isinstance(event, RecordsArrived) or event.records[0].disposal is not None:
+        is_doomed = DOOMED in decode_envelope(task.value).options
+        if not isinstance(event, RecordsArrived) or (event.records[0].disposal is not None and not is_doomed):
             name = self.handler_of(task.key)
             raise HandlerError(
                 f"handler {name!r} was removed, or its guarantee changed, after task {task.key} was submitted"
@@ -378,6 +419,9 @@ class MemoryTasks:
                 self._dead_letters[task.key] = instruction
                 envelope = decode_envelope(record.value)
                 self._on_dead(task.key, dead_record(instruction, record, envelope, self._retry_planner, self._now_ms()))
+                if (declared := self._handlers.get(envelope.handler)) is not None and declared.on_dead:
+                    hook = hook_envelope(declared.on_dead, task.key, envelope, instruction.error, self._now_ms())
+                    self.store(self._ledger.reserve(1).start, encode_envelope(hook), "normal")
             case Doubt(why=why):
                 task.doubt_reason = why
                 self._record_run(task, RunState.IN_DOUBT, why)
@@ -391,6 +435,7 @@ class MemoryTasks:
             )
             if task.order_digest:
                 self._release_successor(task)
+            self.wake_dependents(key)
 
     def _release_successor(self, task: StoredTask) -> None:
         """Remove a finished task from its order key's queue, and let the next task there become due."""

@@ -89,8 +89,14 @@ class TaskRuns:
 
     def run_if_in_handler(self, keys: Sequence[int]) -> Steps[None]:
         """Inside a handler, run these tasks now instead of after the handler returns. Elsewhere, do nothing."""
-        if _current_scope() is not None:
+        if (scope := _current_scope()) is not None:
+            while scope.queued and self._any_blocked(keys):  # their dependencies may be among the queued tasks
+                yield from self._run_each([scope.queued.popleft()])
             yield from self._run_each(keys)
+
+    def _any_blocked(self, keys: Sequence[int]) -> bool:
+        with self._lock:
+            return any(task.is_blocked for task in filter(None, map(self._cluster.tasks.unfinished.get, keys)))
 
     def wait_for(self, keys: Sequence[int], timeout_s: float) -> Steps[None]:
         """Wait for these tasks. In eager mode, advance the clock by up to `timeout_s` and run what becomes due."""

@@ -11,9 +11,11 @@ from collections.abc import Collection, Mapping
 from difflib import get_close_matches
 from hashlib import blake2b
 
+from quorate.cluster.values.dependencies import Dependencies, highest_dependency, why_not_after
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.envelope import (
     COST,
+    DEPENDENCIES,
     EXPIRES,
     KEY_MAX,
     METADATA,
@@ -171,13 +173,22 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
     return Submitted(key=key, error=f"key {key} was never issued: get keys from Client.reserve", code="invalid")
 
 
+def refuse_after(task: NewTask, high_water: int, *, is_behind: bool = False) -> Submitted | None:
+    """Return a refusal if the task's dependencies are invalid or not known to have been issued. See `refuse_key`."""
+    if is_behind and (highest := highest_dependency(task)) >= high_water:
+        error = f"this node cannot yet tell whether key {highest} was issued: submit the task again"
+        return Submitted(key=task.key, error=error, code="unavailable")
+    reason = why_not_after(task, high_water)
+    return Submitted(key=task.key, error=reason, code="invalid") if reason else None
+
+
 def tenant_digest(tenant: str) -> str:
     """Return the hash that identifies a tenant in queues and limits, or "" if there is no tenant."""
     return tenant and blake2b(tenant.encode(), digest_size=TENANT_DIGEST_BYTES).hexdigest()
 
 
 def encode_new_task(
-    task: NewTask, options: Mapping[str, str | int | bytes], now_ms: int, expires_ms: int, *, with_tenant: bool = False
+    task: NewTask, options: Mapping[str, object], now_ms: int, expires_ms: int, *, with_tenant: bool = False
 ) -> bytes:
     """Return the task's envelope. Raises `RecordError`.
 
@@ -195,6 +206,8 @@ def encode_new_task(
         options = {**options, TENANT: tenant_digest(task.tenant)}
     if task.order_key or task.debounce_key:
         options = {**options, ORDER: order_of(task)}
+    if task.after:
+        options = {**options, DEPENDENCIES: Dependencies(task.after, str(task.run_if))}
     if task.cost != 1:
         options = {**options, COST: task.cost}
     if expires_ms:

@@ -40,10 +40,10 @@ def keys_of(tasks: Sequence[NewTask]) -> Sequence[int]:
 
 
 def sizes_of(tasks: Sequence[NewTask]) -> list[int]:
-    """Return the bytes of each task's arguments and metadata."""
+    """Return the bytes of each task's arguments, metadata and dependencies."""
     if isinstance(tasks, SimilarTasks):
-        return [size + len(tasks.shared.metadata) for size in map(len, tasks.arguments)]
-    return [len(task.arguments) + len(task.metadata) for task in tasks]
+        return [size + len(tasks.shared.metadata) + len(tasks.shared.after) for size in map(len, tasks.arguments)]
+    return [len(task.arguments) + len(task.metadata) + len(task.after) for task in tasks]
 
 
 def must_arrive_in_order(tasks: Sequence[NewTask]) -> bool:

@@ -54,7 +54,7 @@ class NewTask:
     """A task that is ready to submit. Build it with `new_task`.
 
     The fields from `priority` on are the task options, which `Client.options` documents. `at_ms` is the option `at`, in
-    milliseconds since the Unix epoch.
+    milliseconds since the Unix epoch, and `after` has the keys of that option in a compact encoding.
 
     Attributes:
         handler: The handler's name.
@@ -115,6 +115,11 @@ class NewTask:
     max_delay_s: float = field(
         default=0.0,
         metadata=about("Longest delay of a debounced task, counted from its first submit; 0 means no limit."),
+    )
+    after: bytes = field(default=b"", metadata=about("Keys of the tasks that must finish before this one starts."))
+    run_if: str = field(
+        default="succeeded",
+        metadata=about("With after: run if all of those tasks have succeeded, or finished, or if any has failed."),
     )
 
 

@@ -10,12 +10,14 @@ mark.
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
+from functools import reduce
 from typing import Any
 
 import msgpack
 
 from quorate.consensus.ledger.commands import CommandRefused, Origin
+from quorate.consensus.ledger.key_set import KeySet
 from quorate.consensus.ledger.packed.sharded_bitmap import (
     FEW_KEYS,
     Keys,
@@ -25,6 +27,7 @@ from quorate.consensus.ledger.packed.sharded_bitmap import (
     from_keys,
     from_ranges,
     to_list,
+    union,
 )
 
 
@@ -97,6 +100,16 @@ class Executed:
         if len(keys) <= FEW_KEYS:
             return {key for key in keys if key in self._all}
         return self._all.found(keys)
+
+    def within(self, keys: KeySet, outcomes: Collection[Outcome] = ()) -> KeySet:
+        """Return the executed keys of a set, or only those with one of `outcomes`. Any thread may call this."""
+        found = self._all.common(dict(keys._parts))  # the copy is atomic
+        for outcome in outcomes and set(Outcome).difference(outcomes):
+            if outcome is Outcome.DONE:
+                found = reduce(union, (marked.common(found) for marked in self._others.values()))
+            else:
+                found = difference(found, self._others[outcome].common(found))
+        return KeySet._of(found)
 
     def already(self, keys: Keys) -> Keys:
         """Return those of `keys` that have been executed, as bitmaps."""

@@ -5,13 +5,15 @@ Each command is applied immediately, in the caller's thread.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import Any, Protocol, TypeVar
 
+from quorate.consensus.ledger.bindings import Binding
 from quorate.consensus.ledger.blocks import FIRST_KEY
 from quorate.consensus.ledger.claim import Claim
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.executed import Outcome
+from quorate.consensus.ledger.key_set import KeySet
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.consensus.ledger.table import Context, Table
@@ -102,6 +104,14 @@ class SingleLedger:
         winner: int = self._bindings.apply([Opcode.BIND, value, key, until_ms], self._context(now_ms))[0]
         return winner
 
+    def binding(self, value: str) -> Binding | None:
+        """Return the binding of a unique value as `(key, until_ms, confirmed)`, or `None` if it is not bound.
+
+        Args:
+            value: The unique value.
+        """
+        return self._bindings.get(value)
+
     def unbind(self, value: str, *, now_ms: int) -> tuple[int, bool]:
         """Free a unique value early, provided that its key has been executed.
 
@@ -131,6 +141,15 @@ class SingleLedger:
             key: The key to look up.
         """
         return self._executed.outcome(key)
+
+    def executed_in(self, keys: KeySet, outcomes: Collection[Outcome] = ()) -> KeySet:
+        """Return the executed keys of a set. This takes microseconds even for a million adjacent keys.
+
+        Args:
+            keys: The keys to look up.
+            outcomes: If any are given, return only the keys with one of these outcomes.
+        """
+        return self._executed.within(keys, outcomes)
 
     def tally(self, keys: Sequence[range]) -> tuple[dict[Outcome, int], list[int]]:
         """Count the outcomes of many keys.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 
 from quorate.executor.values.traces import traceparent_here
@@ -33,6 +33,7 @@ class Context:
         tenant: The `tenant` option of the submit, or an empty string.
         priority: The priority with which the task was queued.
         is_last_attempt: Whether the retry policy allows no further attempt.
+        after: The keys in the `after` option of the submit.
 
     Attributes:
         key: The task's unique ID.
@@ -45,6 +46,8 @@ class Context:
         priority: `"high"`, `"normal"` or `"low"`. It is `"high"` for a delayed task with `when_due="run"`.
         is_last_attempt: Whether the task fails permanently if this run raises an exception that has no rule of its own
             in the retry policy.
+        after: The keys of the tasks that this one has waited for, in the order of the submit's `after` option. A task
+            that an operator has retried appears with the key of its retry.
     """
 
     __slots__ = (
@@ -53,6 +56,7 @@ class Context:
         "_is_stopping",
         "_report",
         "_trace",
+        "after",
         "attempt",
         "handler",
         "is_last_attempt",
@@ -80,7 +84,9 @@ class Context:
         tenant: str = "",
         priority: str = "normal",
         is_last_attempt: bool = False,
+        after: Sequence[int] = (),
     ) -> None:
+        self.after = tuple(after)
         self.key = key
         self.attempt = attempt
         self.handler = handler

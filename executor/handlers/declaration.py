@@ -59,6 +59,7 @@ class Handler:
         batch: How tasks are combined into one call, or `None` if each task is its own call.
         has_own_workers: Whether the handler runs in workers of its own, with exactly `max_running` slots.
         limits: The named limits that its tasks use.
+        on_dead: The name of the handler that is submitted when a task has failed permanently, or empty.
         source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:
@@ -84,6 +85,7 @@ class Handler:
     batch: Batch | None = None
     has_own_workers: bool = False
     limits: tuple[Limit, ...] = ()
+    on_dead: str = ""
     source: Source = field(default=PLAIN, metadata=LOCAL)  # `LOCAL` fields are left out of `to_fields`
 
     def __post_init__(self) -> None:
@@ -109,6 +111,8 @@ class Handler:
             )
         if self.batch is not None and not isinstance(self.batch, Batch):
             raise HandlerError(f"handler {self.name!r}: batch is {self.batch!r}; expected a Batch, or None")
+        if self.on_dead == self.name or len(self.on_dead) > NAME_CHARS_MAX:
+            raise HandlerError(f"handler {self.name!r}: on_dead is {self.on_dead!r:.220}; expected another handler")
         check_limits(self.name, self.limits)
         object.__setattr__(self, "limits", tuple(self.limits))
         if self.batch is not None and self.threads:
@@ -165,6 +169,7 @@ class Handler:
             batch=None,
             has_own_workers=False,
             limits=(),
+            on_dead="",
         )
 
     def to_fields(self) -> list[object]:

@@ -16,11 +16,11 @@ from quorate.executor.handlers.batch import ANY_PARAMETERS, Batch
 from quorate.executor.handlers.call import require_list_parameter
 from quorate.executor.handlers.check_option import read_check
 from quorate.executor.handlers.declaration import Handler, TimeLimit, parse_lane
-from quorate.executor.handlers.declared_functions import note_handler
+from quorate.executor.handlers.declared_functions import declared_function, note_handler
 from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
 from quorate.executor.handlers.limit import Limit, check_limits
-from quorate.executor.handlers.parameters import describe_parameters
+from quorate.executor.handlers.parameters import describe_parameters, misfit
 from quorate.executor.retries import Retry
 from quorate.executor.values.annotations import signature_of
 
@@ -101,6 +101,7 @@ def handler(
     concurrency: int | None = None,
     setup: Callable[[], object] | None = None,
     limits: Sequence[Limit] = (),
+    on_dead: str | Callable[..., Any] | None = None,
 ) -> Callable[[F], F]: ...
 def handler(
     function: F | None = None,
@@ -127,6 +128,7 @@ def handler(
     concurrency: int | None = None,
     setup: Callable[[], object] | None = None,
     limits: Sequence[Limit] = (),
+    on_dead: str | Callable[..., Any] | None = None,
 ) -> F | Callable[[F], F]:
     """Declare a function or coroutine function as a task handler.
 
@@ -178,6 +180,8 @@ def handler(
         setup: A function or coroutine function that each of those workers calls when it starts, for example to load a
             model. Requires `concurrency`.
         limits: Up to eight named limits, which other handlers may share. A task starts only when it fits into all of them.
+        on_dead: Another handler, or its name. When a task has failed permanently, one task of that handler is submitted
+            with the arguments `(key, args, kwargs, error)` of the dead task.
 
     Returns:
         The function, unchanged, or a decorator if `function` is omitted.
@@ -227,6 +231,7 @@ def handler(
             batch=batch,
             has_own_workers=concurrency is not None,
             limits=tuple(limits),
+            on_dead=_dead_hook_name(handler_name, on_dead),
             module=getattr(target, "__module__", None) or "",
         )
         existing = _registered.get(handler_name)
@@ -248,6 +253,18 @@ def handler(
         return target
 
     return declare if function is None else declare(function)
+
+
+def _dead_hook_name(name: str, on_dead: object) -> str:
+    if on_dead is None or isinstance(on_dead, str):
+        return on_dead or ""
+    if (declared := declared_function(on_dead)) is None:
+        raise HandlerError(
+            f"handler {name!r}: on_dead is {on_dead!r:.100}; expected a function with @handler, or a name"
+        )
+    if why := misfit(declared.parameters, 4, ()):
+        raise HandlerError(f"handler {name!r}: its on_dead handler must accept (key, args, kwargs, error): {why}")
+    return declared.name
 
 
 def _check_shared_limits(name: str, limits: Sequence[Limit]) -> None:

@@ -193,6 +193,7 @@ class WorkerSession:
                 setbacks=run.setbacks if run.HasField("setbacks") else None,
                 level=min(run.level, Level.LOW) if run.HasField("level") else Level.NORMAL,
                 tenant=run.tenant,
+                after=run.after,
                 failures=run.failures if run.HasField("failures") else None,
             )
             (checks if run.is_question else tasks).append(task)  # a "question" asks for the task's check

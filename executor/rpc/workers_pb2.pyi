@@ -70,7 +70,7 @@ class WorkerWelcome(_message.Message):
     def __init__(self, protocol: _Optional[int] = ..., session: _Optional[str] = ..., is_resumed: _Optional[bool] = ..., silence_s: _Optional[float] = ..., return_s: _Optional[float] = ...) -> None: ...
 
 class HandlerTerms(_message.Message):
-    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module", "max_rate", "limits")
+    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module", "max_rate", "limits", "on_dead")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
@@ -84,6 +84,7 @@ class HandlerTerms(_message.Message):
     MODULE_FIELD_NUMBER: _ClassVar[int]
     MAX_RATE_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
+    ON_DEAD_FIELD_NUMBER: _ClassVar[int]
     name: str
     version: str
     lane: str
@@ -97,7 +98,8 @@ class HandlerTerms(_message.Message):
     module: str
     max_rate: float
     limits: _containers.RepeatedCompositeFieldContainer[LimitTerms]
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ..., max_rate: _Optional[float] = ..., limits: _Optional[_Iterable[_Union[LimitTerms, _Mapping]]] = ...) -> None: ...
+    on_dead: str
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ..., max_rate: _Optional[float] = ..., limits: _Optional[_Iterable[_Union[LimitTerms, _Mapping]]] = ..., on_dead: _Optional[str] = ...) -> None: ...
 
 class LimitTerms(_message.Message):
     __slots__ = ("name", "concurrency", "rate", "per", "scope", "weighted")
@@ -158,7 +160,7 @@ class RunTasks(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[TaskRun, _Mapping]]] = ...) -> None: ...
 
 class TaskRun(_message.Message):
-    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones", "metadata", "setbacks", "tenant", "level", "failures")
+    __slots__ = ("number", "key", "attempt", "handler", "kind", "arguments", "time_left_s", "lease", "is_question", "expires_in_s", "trace", "answered", "zones", "metadata", "setbacks", "tenant", "level", "failures", "after")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     KEY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -177,6 +179,7 @@ class TaskRun(_message.Message):
     TENANT_FIELD_NUMBER: _ClassVar[int]
     LEVEL_FIELD_NUMBER: _ClassVar[int]
     FAILURES_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
     number: int
     key: int
     attempt: int
@@ -195,7 +198,8 @@ class TaskRun(_message.Message):
     tenant: str
     level: int
     failures: int
-    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ..., setbacks: _Optional[int] = ..., tenant: _Optional[str] = ..., level: _Optional[int] = ..., failures: _Optional[int] = ...) -> None: ...
+    after: bytes
+    def __init__(self, number: _Optional[int] = ..., key: _Optional[int] = ..., attempt: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., time_left_s: _Optional[float] = ..., lease: _Optional[int] = ..., is_question: _Optional[bool] = ..., expires_in_s: _Optional[float] = ..., trace: _Optional[str] = ..., answered: _Optional[int] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ..., setbacks: _Optional[int] = ..., tenant: _Optional[str] = ..., level: _Optional[int] = ..., failures: _Optional[int] = ..., after: _Optional[bytes] = ...) -> None: ...
 
 class TaskNumbers(_message.Message):
     __slots__ = ("numbers", "is_shutdown")

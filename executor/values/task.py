@@ -153,6 +153,7 @@ class Task(NamedTuple):
         tenant: The task's tenant, which the handler sees as `context.tenant`.
         failures: Number of earlier attempts that count against the retry policy's own `max_attempts`. Defaults to
             `answered`.
+        after: The encoded keys that the handler sees as `context.after`, as in `NewTask.after`.
     """
 
     seq: int
@@ -171,6 +172,7 @@ class Task(NamedTuple):
     setbacks: int | None = None
     tenant: str = ""
     failures: int | None = None
+    after: bytes = b""
 
 
 class Sample(NamedTuple):

@@ -10,7 +10,7 @@ the submit is a duplicate, and the cluster's answer has `was_bound` set.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
@@ -37,8 +37,10 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.client.submitting.submit_errors import error_of
 from quorate.cluster.values.definition import help_of
+from quorate.cluster.values.dependencies import RunIf, encode_after
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.task import UNIQUE_FOR_S, UNIQUE_SCOPE_HELP, NewTask
+from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.timing import WhenDue, read_moment
 from quorate.executor import Guarantee
 
@@ -65,6 +67,10 @@ def submit(
     debounce_key: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "debounce_key"))] = "",
     max_delay_s: Annotated[float, duration_option("--max-delay", help_of(NewTask, "max_delay_s"))] = 0.0,
     cost: Annotated[int, typer.Option(help=help_of(NewTask, "cost"))] = 1,
+    after: Annotated[
+        list[str] | None, typer.Option(metavar="KEY,...", help=help_of(NewTask, "after"), show_default=False)
+    ] = None,
+    run_if: Annotated[RunIf, typer.Option(help=help_of(NewTask, "run_if"))] = RunIf.SUCCEEDED,
     key: Annotated[
         int,
         typer.Option(
@@ -107,6 +113,8 @@ def submit(
                     "--debounce-key": debounce_key,
                     "--max-delay": max_delay_s,
                     "--cost": cost != 1,
+                    "--after": after,
+                    "--run-if": run_if is not RunIf.SUCCEEDED,
                     "--key": key,
                 }
             )
@@ -135,7 +143,10 @@ def submit(
             debounce_key=debounce_key,
             max_delay_s=max_delay_s,
             cost=cost,
+            run_if=run_if.value,
         )
+        if after is not None:
+            task = replace(task, after=_encode_keys(after))
         with client_for(api, directory, keys_block=1) as client:
             (answer,) = client.submit_tasks([replace(task, key=key)])
         if answer.error is not None:
@@ -149,6 +160,12 @@ def submit(
                 f"duplicate: task {answer.key} already has the unique value {task.unique!r}; no new task was created",
                 err=True,
             )
+
+
+def _encode_keys(values: Sequence[str]) -> bytes:
+    """Encode the keys of --after. An empty value is refused, because it usually comes from a submit that has failed."""
+    words = [word for value in values for word in value.replace(",", " ").split() or [value]]
+    return encode_after([parse_key(word) or word for word in words])
 
 
 def _refuse_with_file(options: Mapping[str, object]) -> None:

@@ -36,6 +36,7 @@ from quorate.cluster.client.submitting.json_tasks import FIELDS, task_from_json
 from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.client.submitting.submit_errors import error_of
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
+from quorate.cluster.values.dependencies import why_not_after
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.refusals import predecessor_refusal, refuse_names, refuse_options
 from quorate.cluster.values.task import NewTask, Submitted
@@ -115,8 +116,8 @@ def _parse(where: str, record: Any, default_handler: str | None, batch: ScopedBa
 def _check_options(where: str, task: NewTask) -> None:
     """Raise `Refused` for an option that every node would refuse. Only the nodes know the handlers."""
     refusal = refuse_names(task.handler, task.priority, [task.handler]) or refuse_options(task, time.time() * 1000)
-    if refusal is not None:
-        raise Refused(f"{where}: {refusal.error}")
+    if reason := why_not_after(task) if refusal is None else refusal.error:
+        raise Refused(f"{where}: {reason}")
 
 
 class TaskFile:

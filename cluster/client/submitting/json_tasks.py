@@ -13,13 +13,14 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask
+from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.timing import read_moment
 from quorate.executor.internal_api import DEPTH_MAX
 
 # The names of the options that take text, and of those that take a duration
 TEXTS = (*(one.name for one in TASK_OPTIONS if isinstance(one.default, str)), "unique_scope")
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))
-FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost")
+FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost", "after")
 TOO_DEEP = f"nested deeper than {DEPTH_MAX} levels; flatten it"
 
 
@@ -48,6 +49,7 @@ def task_from_json(record: Any, where: str, if_no_handler: str = 'add a "handler
         options: dict[str, Any] = {name: _text(record[name], name) for name in TEXTS if name in record}
         options |= {name: _seconds(record[name], name) for name in SECONDS if name in record}
         options |= {"cost": record["cost"]} if "cost" in record else {}
+        options |= {"after": _keys(record["after"])} if "after" in record else {}
         at = read_moment(_text(record["at"], "at")) if "at" in record else None
         return new_task(_text(record["handler"], "handler"), arguments, at=at, **options)
     except Refused as error:
@@ -62,6 +64,12 @@ def _text(value: Any, name: str) -> str:
     except UnicodeEncodeError:  # JSON can spell half of a surrogate pair
         raise Refused(f"{name} is not valid Unicode") from None
     return value
+
+
+def _keys(value: Any) -> list[Any]:
+    """Convert the keys that are given as strings, which is how the HTTP API returns them."""
+    values = value if isinstance(value, list) else [value]
+    return [(parse_key(each) or each) if isinstance(each, str) else each for each in values]
 
 
 def _seconds(value: Any, name: str) -> float:

@@ -15,9 +15,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from itertools import islice, tee
-from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
+from typing import Any, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
+from quorate.cluster.values.dependencies import encode_after
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
@@ -31,6 +32,16 @@ from quorate.executor.internal_api import DeclaredFunction, declared_function, e
 Arguments = Sequence[Any] | Mapping[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 HandlerOrName = str | Callable[..., Any]
+
+
+class HasKey(Protocol):
+    """A task's handle."""
+
+    @property
+    def key(self) -> int: ...
+
+
+After: TypeAlias = int | HasKey | Iterable["After"]
 
 
 class SharedOptions(TypedDict, total=False):
@@ -49,6 +60,8 @@ class SharedOptions(TypedDict, total=False):
     cost: int
     debounce_key: str
     max_delay_s: float
+    after: After
+    run_if: str
 
 
 class TaskOptions(SharedOptions, total=False):
@@ -180,6 +193,8 @@ def call_task(
         if name == "cost":
             if reason := why_invalid_cost(value):
                 raise Refused(reason)
+        elif name == "after":
+            fields[name] = encode_after(value)
         elif not isinstance(value, (int, float) if is_duration else str):
             raise Refused(f"{name}={value!r}: expected {'seconds as a number' if is_duration else 'text'}")
     if fields.get("unique_for_s") == 0:

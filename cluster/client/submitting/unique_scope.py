@@ -1,7 +1,8 @@
 """Derives idempotency keys from the option `unique_scope`, so that repeating a fan-out creates no new tasks.
 
-The option never reaches a node. Each task gets a `unique` value that hashes the scope, the handler and the arguments,
-and the cluster deduplicates it like any other. Equal calls in one batch are numbered, so that each remains a task.
+The option never reaches a node. Each task gets a `unique` value that hashes the scope, the handler, the arguments
+and any dependencies, and the cluster deduplicates it like any other. Equal calls in one batch are numbered, so that
+each remains a task.
 
 A parent's attempts may run on different releases, so the derivation must never change.
 """
@@ -62,7 +63,8 @@ def _digest(scope: str, task: NewTask, args: Sequence[object], kwargs: Mapping[s
         data, prefix = split_zones(canonical_arguments(task.arguments, args, kwargs))
     arguments = msgpack.unpackb(data, strict_map_key=False, object_pairs_hook=_sorted_map)
     call = scope.encode(errors="surrogatepass"), task.handler, arguments, prefix
-    return blake2b(msgpack.packb(call), digest_size=DIGEST_BYTES).hexdigest()
+    dependencies = (task.after, task.run_if) if task.after else ()
+    return blake2b(msgpack.packb(call + dependencies), digest_size=DIGEST_BYTES).hexdigest()
 
 
 def _sorted_map(pairs: list[tuple[int | str, object]]) -> dict[int | str, object]:

@@ -36,8 +36,9 @@ from quorate.cluster.node.dead_letters.dead_search import (
     retry_of_dead,
 )
 from quorate.cluster.node.dead_letters.settled_dead import Unsettled
+from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
 from quorate.cluster.node.members.other_nodes import OtherNodes
-from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE, ToStore, bind_and_store
+from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
@@ -279,6 +280,7 @@ class DeadTasks:
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
         envelope = replace(envelope, handler=self._submits.resolve_rename(envelope.handler))
+        envelope = awaiting_retries(envelope, self._ledger, lambda key: self._results.is_settled(key, ""))
         try:
             prepared = self._submits.prepare_retry(
                 retry_of_dead(envelope, one.view.key, int(time.time() * 1000)), one.priority

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field, replace
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import Attempt, DeadRecord, Settlement, decode_dead, read_attempts
 from quorate.cluster.values.formats.envelope import (
+    DOOMED,
     EARLIER_RETRY_OF,
     EXPIRES,
     GUARANTEE,
@@ -53,7 +54,7 @@ ATTEMPT_OPTIONS = (
     "due_ms",
 )
 # These are not copied from a dead task to its retry.
-OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF, EARLIER_RETRY_OF, REVISION)
+OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF, EARLIER_RETRY_OF, REVISION, DOOMED)
 # A retry names at most this many of the dead tasks before it. Each costs an exactly-once task one call of its check.
 RETRIED_KEYS_MAX = 100
 

@@ -20,8 +20,17 @@ from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
+from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX
 from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Ledger, NodeState, Permit, TierResult
+from quorate.cluster.node.dispatch.instructions import (
+    Deliver,
+    Discard,
+    Instruction,
+    Ledger,
+    NodeState,
+    Permit,
+    TierResult,
+)
 from quorate.cluster.node.dispatch.lender import Lender
 from quorate.cluster.node.dispatch.sweep import Sweep, may_have_run
 from quorate.cluster.node.permits.account import Take
@@ -55,6 +64,16 @@ class Delivery:
         self._limiting, self._sweep, self._ledger, self._node = holds.limiting, sweep, ledger, node
         self._in_flight = holds.in_flight
         self.out: list[Instruction] = []
+
+    @property
+    def has_room(self) -> bool:
+        """Whether more tasks may be discarded, which needs no worker slot."""
+        return self._in_flight.tasks.total() < HANDLER_IN_FLIGHT_MAX
+
+    def discard(self, records: RawRecords, outcome: str, reason: str = "") -> None:
+        """Give taken tasks an outcome without running them."""
+        self._in_flight.count(records.origin.queue, len(records.offsets))
+        self.out.append(Discard(records, outcome, reason))
 
     def start(self, records: RawRecords, now: float, wall_ms: int) -> int:
         """Deliver records or request their permits. Return for how many that was possible."""

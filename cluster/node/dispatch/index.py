@@ -29,7 +29,13 @@ from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.subqueue import PREFETCH_BYTES, PrefetchQueue, Subqueue, among
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
-from quorate.cluster.values.log.queues import INDEX_BYTES_PER_QUEUE, INDEX_BYTES_PER_TASK, OVERFLOW, QueueId
+from quorate.cluster.values.log.queues import (
+    INDEX_BYTES_PER_DEPENDENT,
+    INDEX_BYTES_PER_QUEUE,
+    INDEX_BYTES_PER_TASK,
+    OVERFLOW,
+    QueueId,
+)
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 
 # If a partition's previous owner died, it may have been running the first tasks of each subqueue. This many of them are
@@ -38,6 +44,7 @@ SUSPECTS_MAX = 500
 READ_AHEAD = (64, 8000)  # least and greatest number of bodies to keep cached for a queue that is being served
 PROTECTED_S = 1.0  # a queue that was served or read this recently keeps its prefetched bodies
 EVICT_TO = 0.9  # eviction shrinks the cache to this fraction of its limit, so that evictions are rare
+RELEASED_CACHED_MAX = 500  # dependents are often released singly, and each release sorts the cached chunks
 KAFKA_RECORD_BYTES = 20  # the key and framing of a record in the log
 
 _NO_QUEUES: Mapping[QueueId, Mapping[int, Subqueue]] = {}
@@ -51,6 +58,8 @@ class Index:
         partitions: The partitions by assignment number.
         queues: The subqueues, as `queues[handler, priority][queue][assignment]`, without the overflows.
         overflows: The subqueues whose tasks are not sorted by tenant yet (`overflow.py`).
+        gated: The subqueues of dependents.
+        unread: Those of them that have records to read and judge.
         waiting: The number of waiting tasks by handler and kind.
         woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies.
@@ -65,6 +74,8 @@ class Index:
         self.waiting: Counter[tuple[str, str]] = Counter()
         self.woken: dict[QueueId, None] = {}
         self.overflows: dict[Subqueue, None] = {}
+        self.gated: dict[Subqueue, None] = {}
+        self.unread: dict[Subqueue, None] = {}
         self.to_prefetch = PrefetchQueue()
         self.cache_bytes = cache_bytes
         self.cached_bytes = 0
@@ -99,7 +110,7 @@ class Index:
 
     def size_bytes(self) -> int:
         """Estimate the memory of the index, without cached bodies."""
-        return sum(
+        return INDEX_BYTES_PER_DEPENDENT * sum(subqueue.blocked for subqueue in self.gated) + sum(
             INDEX_BYTES_PER_TASK * len(partition.open) + INDEX_BYTES_PER_QUEUE * len(partition.subqueues)
             for partition in self.partitions.values()
         )
@@ -117,10 +128,14 @@ class Index:
             unfinished.remove_range(0, opened.start)
             if unfinished:
                 subqueue = self._subqueue(partition, queue, now)
-                subqueue.open, subqueue.uncached = unfinished, unfinished.copy()
+                subqueue.open = unfinished
                 subqueue.since_ms, subqueue.record_bytes = since_ms, record_bytes
                 partition.open |= unfinished
-                self._adjust_waiting(subqueue, len(unfinished))
+                if subqueue.gate is None:
+                    subqueue.uncached = unfinished.copy()
+                    self._adjust_waiting(subqueue, len(unfinished))
+                else:
+                    self.block(subqueue, unfinished)
         # The scan resumes at the checkpoint's position, and the records before it count as already scanned.
         scanned_bytes = opened.checkpoint.finished_bytes + partition.live_bytes()
         partition.advance(opened.checkpoint.position, scanned_bytes)
@@ -153,7 +168,10 @@ class Index:
             partition.open |= offsets
             partition.changes += 1
             self.cached_bytes += subqueue.cached_bytes - bytes_before
-            self._adjust_waiting(subqueue, len(offsets))
+            if subqueue.gate is None:
+                self._adjust_waiting(subqueue, len(offsets))
+            else:
+                self.block(subqueue, offsets)
             total_bytes += size
         partition.advance(scanned.position, total_bytes)
         self.trim_cache(now)
@@ -221,14 +239,49 @@ class Index:
             self.partitions[subqueue.origin.assignment].unserved.discard(queue)
 
     def take_waiting(self, subqueue: Subqueue, offsets: Iterable[int]) -> BitMap64:
-        """Take those of these offsets that are waiting, wherever they are in the subqueue, and return them."""
+        """Take those of these offsets that are waiting or blocked, wherever they are in the subqueue, and return them."""
         bytes_before = subqueue.cached_bytes
-        found = subqueue.remove_waiting(BitMap64(offsets))
+        found = subqueue.remove_waiting(wanted := BitMap64(offsets))
         self.cached_bytes += subqueue.cached_bytes - bytes_before
         self._adjust_waiting(subqueue, -len(found))
         # Bodies leave the cache in chunks, so tasks that are still waiting may need theirs read again.
         self.woken[subqueue.origin.queue] = None
+        if subqueue.gate is not None:
+            found |= subqueue.gate.blocked & wanted
+            self._unblock(subqueue, wanted)
         return found
+
+    def block(self, subqueue: Subqueue, offsets: Iterable[int]) -> None:
+        """Put taken dependents behind their gate, to be read and judged."""
+        gate, blocked = subqueue.gate, BitMap64(offsets)
+        assert gate is not None, "only dependents are blocked"
+        gate.closed |= blocked
+        gate.blocked |= blocked
+        gate.unread |= blocked
+        self.unread[subqueue] = None
+
+    def mark_read(self, subqueue: Subqueue, offsets: Iterable[int]) -> None:
+        if subqueue.gate is not None and subqueue.gate.unread:
+            subqueue.gate.unread -= BitMap64(offsets)
+            if not subqueue.gate.unread:
+                del self.unread[subqueue]
+
+    def release(self, subqueue: Subqueue, group: RecordGroup, now: float, wall_ms: int) -> None:
+        """Let dependents wait in their queue like other tasks, as if they had just been stored."""
+        assert subqueue.gate is not None, "only dependents are released"
+        subqueue.gate.closed -= (offsets := BitMap64(group.offsets))
+        self._unblock(subqueue, offsets)
+        if not subqueue.waiting:
+            subqueue.since_ms = wall_ms
+        if subqueue.cached < RELEASED_CACHED_MAX:
+            self.restore(subqueue.origin, group, now)
+        else:
+            self.give_back(subqueue.origin, offsets)
+
+    def _unblock(self, subqueue: Subqueue, offsets: BitMap64) -> None:
+        if subqueue.gate is not None:
+            subqueue.gate.blocked -= offsets
+            self.mark_read(subqueue, offsets)
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> None:
         """Finish tasks that were taken. This does nothing if their assignment is over."""
@@ -237,6 +290,9 @@ class Index:
             partition, finished = self.partitions[origin.assignment], BitMap64(offsets)
             subqueue.open -= finished
             partition.open -= finished
+            if subqueue.gate is not None:
+                subqueue.gate.closed -= finished
+                self._unblock(subqueue, finished)
             partition.changes += 1
             if origin.assignment in self._to_claim:
                 self._to_claim[origin.assignment] -= finished
@@ -257,12 +313,15 @@ class Index:
         """
         subqueue = self.subqueue(origin)
         if subqueue is not None and (returned := subqueue.open & BitMap64(offsets)):
-            subqueue.uncached |= returned
             # The background pass over long-waiting tasks (`sweep.py`) must look at these offsets again.
             subqueue.swept_below = min(subqueue.swept_below, returned.min())
-            self._adjust_waiting(subqueue, len(returned))
             if must_claim:
                 self._to_claim.setdefault(origin.assignment, BitMap64()).update(returned)
+            if subqueue.gate is not None and (closed := returned & subqueue.gate.closed):
+                self.block(subqueue, closed)
+                returned -= closed
+            subqueue.uncached |= returned
+            self._adjust_waiting(subqueue, len(returned))
 
     def restore(self, origin: RecordOrigin, group: RecordGroup, now: float) -> None:
         """Give back tasks together with their bodies, so that they need not be read again."""
@@ -361,6 +420,8 @@ class Index:
             subqueue = partition.subqueues[queue] = Subqueue(
                 RecordOrigin(queue, *partition.id), suspects=suspects, now=now
             )
+            if queue.dependent:
+                self.gated[subqueue] = None
             if queue.tenant == OVERFLOW:
                 self.overflows[subqueue] = None
             else:
@@ -371,6 +432,9 @@ class Index:
 
     def _forget(self, partition: Partition, subqueue: Subqueue) -> None:
         queue = subqueue.origin.queue
+        if subqueue.gate is not None:
+            self._unblock(subqueue, subqueue.gate.closed)
+            del self.gated[subqueue]
         if queue.tenant == OVERFLOW:
             del partition.subqueues[queue], self.overflows[subqueue]
             return

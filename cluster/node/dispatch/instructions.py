@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
+from quorate.cluster.node.dependencies.verdict import Outcomes
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
@@ -38,6 +39,7 @@ class Discard(NamedTuple):
 
     records: RawRecords
     outcome: str
+    reason: str = ""  # for the dead-letter queue
 
 
 class Copy(NamedTuple):
@@ -145,7 +147,7 @@ Effect = (
 Instruction = Deliver | Effect
 
 
-class Ledger(Protocol):
+class Ledger(Outcomes, Protocol):
     """The reads of the local replica that dispatching needs. `KeyService`, the ledger's client, provides them."""
 
     @property
@@ -274,6 +276,9 @@ class NodeState(Protocol):
 
         A rename applies only once no node has a handler with the old name.
         """
+
+    def is_discarded(self, key: int, /) -> bool:
+        """Return whether an operator has discarded this task from the dead-letter queue."""
 
     def cancellations(self) -> int:
         """Return a number that changes whenever tasks are cancelled."""

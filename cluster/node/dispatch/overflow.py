@@ -22,8 +22,8 @@ def overflow_of(queue: QueueId) -> QueueId:
 
 
 def may_overflow(queue: QueueId) -> bool:
-    """An ordered task may not, because the tasks ahead of it could be waiting for it."""
-    return queue.tenant not in ("", OVERFLOW) and not queue.ordered
+    """An ordered task may not, because the tasks ahead of it could be waiting for it. Neither may a dependent."""
+    return queue.tenant not in ("", OVERFLOW) and not (queue.ordered or queue.dependent)
 
 
 class UnservedTenants:

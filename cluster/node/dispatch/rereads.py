@@ -1,11 +1,12 @@
 """Plans and tracks the requests that read records from Kafka again by offset.
 
 A node keeps the offsets of all its unfinished tasks in an `Index`, but caches only some of their *bodies* (the values
-of the Kafka records). It reads records again for four purposes:
+of the Kafka records). It reads records again for five purposes:
 
 - To refill the cache of a subqueue.
 - To sort the head of an *overflow* by tenant (`overflow.py`).
 - To *sweep* a partition, that is, to search it for cancelled, expired and long-waiting tasks (`sweep.py`).
+- To judge dependents whose bodies are not cached (`dependencies/dependents.py`).
 - To complete a loan. If the tasks' bodies are too large to send, the lender sends only the offsets.
 """
 
@@ -20,7 +21,7 @@ from pyroaring import BitMap64
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.subqueue import Subqueue
-from quorate.cluster.node.dispatch.sweep import Sweep
+from quorate.cluster.node.dispatch.sweep import RANGE_OFFSETS_MAX, Sweep
 from quorate.cluster.values.log.log_events import Fetched, Reread
 from quorate.cluster.values.log.records import RawRecords
 
@@ -48,7 +49,11 @@ class OverflowHead(NamedTuple):
     offsets: BitMap64
 
 
-Purpose = Subqueue | OverflowHead | Partition | BorrowedBodies
+class UnreadDependents(NamedTuple):
+    subqueue: Subqueue
+
+
+Purpose = Subqueue | OverflowHead | UnreadDependents | Partition | BorrowedBodies
 
 
 class Rereads:
@@ -87,6 +92,8 @@ class Rereads:
                 requests.append(self._request(subqueue, origin.topic, origin.partition, first, stop, bytes_max))
         if index.overflows and not open_by_type[OverflowHead]:
             requests += self._plan_overflow(bytes_max)
+        if index.unread and may_sweep and self._sweep.has_room and not open_by_type[UnreadDependents]:
+            requests += self._plan_unread()
         if may_sweep and not open_by_type[Partition] and (found := self._sweep.next_range()) is not None:
             partition, first, stop = found
             requests.append(self._request(partition, partition.id.topic, partition.id.number, first, stop, SWEEP_BYTES))
@@ -103,6 +110,18 @@ class Rereads:
                 return [
                     self._request(OverflowHead(overflow, head), topic, number, head.min(), head.max() + 1, bytes_max)
                 ]
+        return []
+
+    def _plan_unread(self) -> list[Reread]:
+        """Return a request for the next subqueue that has unread dependents. They take turns."""
+        unread = self._index.unread
+        for subqueue in unread:
+            _, topic, number, assignment, *_ = subqueue.origin
+            if subqueue.gate is not None and not self._index.partitions[assignment].is_leaving:
+                unread[subqueue] = unread.pop(subqueue)
+                offsets = subqueue.gate.unread
+                first, last = offsets.min(), offsets[offsets.rank(offsets.min() + RANGE_OFFSETS_MAX) - 1]
+                return [self._request(UnreadDependents(subqueue), topic, number, first, last + 1, SWEEP_BYTES)]
         return []
 
     def for_loan(self, records: RawRecords) -> Reread:

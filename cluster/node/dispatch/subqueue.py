@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import OrderedDict, deque
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import islice
 
 from pyroaring import BitMap64
@@ -50,6 +50,21 @@ class _Chunk:
         return self.group.offsets[self.taken :]
 
 
+@dataclass(slots=True)
+class Gate:
+    """The offsets of the dependents that may not start (`dependencies/dependents.py`).
+
+    Attributes:
+        closed: All of them, including those that were taken to be cancelled, dead-lettered or rewritten.
+        blocked: Those that are not taken.
+        unread: The blocked ones that must be read from Kafka and judged.
+    """
+
+    closed: BitMap64 = field(default_factory=BitMap64)
+    blocked: BitMap64 = field(default_factory=BitMap64)
+    unread: BitMap64 = field(default_factory=BitMap64)
+
+
 class Subqueue:
     """One queue's part of a partition.
 
@@ -60,8 +75,11 @@ class Subqueue:
     - *Taken*: in progress here, passed to another node, or held back. Its offset is only in `open`. A taken task can be
       *given back*, and then waits again.
 
+    A dependent counts as taken until it is *released* from its gate.
+
     Attributes:
         origin: The queue and the partition.
+        gate: None unless the tasks are dependents.
         open: The offsets of all unfinished tasks, whether waiting or taken.
         uncached: The offsets of the waiting tasks whose bodies are not cached.
         cached: The number of waiting tasks whose bodies are cached.
@@ -80,13 +98,14 @@ class Subqueue:
     """
 
     __slots__ = (
-        *("_chunks", "read_ahead", "cached", "cached_bytes", "open", "origin", "record_bytes"),
+        *("_chunks", "read_ahead", "cached", "cached_bytes", "gate", "open", "origin", "record_bytes"),
         *("purged", "since_ms", "suspects", "swept_below", "swept_s", "uncached", "used_s"),
     )
 
     def __init__(self, origin: RecordOrigin, *, suspects: int, now: float) -> None:
         self.origin, self.suspects = origin, suspects
         self.open, self.uncached = BitMap64(), BitMap64()
+        self.gate = Gate() if origin.queue.dependent else None
         self._chunks: deque[_Chunk] = deque()
         self.cached = self.cached_bytes = self.since_ms = self.read_ahead = self.swept_below = self.purged = 0
         self.record_bytes = 0.0
@@ -95,6 +114,11 @@ class Subqueue:
     @property
     def waiting(self) -> int:
         return self.cached + len(self.uncached)
+
+    @property
+    def blocked(self) -> int:
+        """The number of tasks that wait for their dependencies."""
+        return 0 if self.gate is None else len(self.gate.blocked)
 
     @property
     def needs_bodies(self) -> bool:
@@ -128,6 +152,8 @@ class Subqueue:
         before = len(self.open)
         self.open |= offsets
         self.record_bytes = (before * self.record_bytes + size) / (before + len(offsets))
+        if self.gate is not None:
+            return
         if self.uncached or self.origin.queue.tenant == OVERFLOW:
             self.uncached |= offsets
         else:

@@ -21,7 +21,7 @@ This module does no I/O. `plan` chooses the offsets, `next_range` says which to 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pyroaring import BitMap64
@@ -41,7 +41,7 @@ from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.legacy_topics import is_legacy
 from quorate.cluster.values.log.log_events import Fetched
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import RawRecords
+from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.consensus import Claim, ClaimState, Outcome
 
 _LONG_WAIT_MS = 1000  # a subqueue whose oldest task is younger than this is not swept, unless it is paused or renamed
@@ -185,7 +185,7 @@ class Sweep:
             current.offsets &= current.partition.open
             if current.offsets and assignment in self._index.partitions and not current.partition.is_leaving:
                 self._passes[assignment] = current
-                if sum(map(len, self.copies_in_flight.values())) < COPIES_IN_FLIGHT_MAX:
+                if self.has_room:
                     first = (current.offsets & current.urgent or current.offsets).min()
                     # The highest offset to visit that is at most `RANGE_OFFSETS_MAX` after the first.
                     last = current.offsets[current.offsets.rank(first + RANGE_OFFSETS_MAX) - 1]
@@ -222,6 +222,18 @@ class Sweep:
                 out.append(Vanished(subqueue.origin, len(missing)))
         return out
 
+    @property
+    def has_room(self) -> bool:
+        """Whether more copies may be started."""
+        return sum(map(len, self.copies_in_flight.values())) < COPIES_IN_FLIGHT_MAX
+
+    def copy(
+        self, origin: RecordOrigin, offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]
+    ) -> Copy:
+        """Return the instruction that replaces these records with `values`, in the same partition if possible."""
+        self.copies_in_flight.setdefault(origin.assignment, BitMap64()).update(offsets)
+        return Copy(origin, offsets, keys, values, None if is_legacy(origin.topic) else origin.partition)
+
     def end_copies(self, assignment: int, offsets: Iterable[int]) -> None:
         """Note that the copies of these records are stored or no longer needed."""
         if left := self.copies_in_flight.pop(assignment, BitMap64()) - BitMap64(offsets):
@@ -257,7 +269,7 @@ class Sweep:
         """
         queue = subqueue.origin.queue
         awaiting_predecessor, awaiting_since_ms = self._ordering.waiting_in(subqueue.origin)
-        waiting = subqueue.waiting + awaiting_predecessor
+        waiting = subqueue.waiting + awaiting_predecessor + subqueue.blocked
         if not waiting:
             return False
         since_last_sweep_s = now - subqueue.swept_s
@@ -268,7 +280,7 @@ class Sweep:
             return since_last_sweep_s >= _SWEEP_INTERVAL_S
 
         waited_ms = wall_ms - (awaiting_since_ms or subqueue.since_ms)
-        if waited_ms < _LONG_WAIT_MS and not self._node.is_paused(queue):
+        if waited_ms < _LONG_WAIT_MS and not (subqueue.blocked or self._node.is_paused(queue)):
             return False
 
         # Examine all tasks again, at intervals, if some may have expired, been cancelled, or been finished by a
@@ -341,8 +353,7 @@ class Sweep:
         partition = self._index.partitions[origin.assignment]
         partition.copied_ms |= dict.fromkeys(group.keys, subqueue.stored_ms(group.values[0]))
         self.counters["copied_forward"] += len(values)
-        self.copies_in_flight.setdefault(origin.assignment, BitMap64()).update(group.offsets)
-        return Copy(origin, group.offsets, group.keys, values, origin.partition)
+        return self.copy(origin, group.offsets, group.keys, values)
 
     def _discard(self, subqueue: Subqueue, group: RecordGroup, outcome: str) -> list[Discard]:
         """Take those of these tasks that are still waiting, and return the instruction that discards them."""
@@ -379,9 +390,7 @@ class Sweep:
                 header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=has_run)
             )
         self.counters["parked_renamed"] += len(values)
-        self.copies_in_flight.setdefault(subqueue.origin.assignment, BitMap64()).update(group.offsets)
-        partition = None if is_legacy(subqueue.origin.topic) else subqueue.origin.partition
-        return [Copy(subqueue.origin, group.offsets, group.keys, values, partition)]
+        return [self.copy(subqueue.origin, group.offsets, group.keys, values)]
 
 
 def _is_task(value: bytes) -> bool:

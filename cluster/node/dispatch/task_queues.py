@@ -24,13 +24,13 @@ from dataclasses import replace
 from functools import partial
 from typing import assert_never
 
+from quorate.cluster.node.dependencies.dependents import Dependents
 from quorate.cluster.node.dispatch import loan_messages as loans
 from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.held import HeldRecords
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
-from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
@@ -47,7 +47,7 @@ from quorate.cluster.node.dispatch.instructions import (
 from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.partition import Partition
-from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads
+from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads, UnreadDependents
 from quorate.cluster.node.dispatch.review import Review
 from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import Sweep
@@ -79,6 +79,7 @@ class TaskQueues:
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
         counters: Event counts by name.
+        has_finished_dependency: Returns whether a dependent may be able to start. Any thread may call it.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
     """
 
@@ -103,6 +104,8 @@ class TaskQueues:
         self._delivery = Delivery(
             self._index, self._held, self._borrower, self._lender, holds, self._sweep, ledger, node
         )
+        self._dependents = Dependents(self._index, self._delivery, self._sweep, ledger, node)
+        self.has_finished_dependency = self._dependents.has_news
         self._out = self._delivery.out
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()
@@ -145,7 +148,7 @@ class TaskQueues:
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
-        polls = self._held.next_poll_s, self._lender.next_offer_s
+        polls = self._held.next_poll_s, self._dependents.next_poll_s, self._lender.next_offer_s
         due_times = *polls, *self._holds.poll_times()
         return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
@@ -162,6 +165,7 @@ class TaskQueues:
             case Scanned():
                 self._ordering.scanned(event.groups)
                 self._index.add(event, now)
+                self._dependents.read(event.partition.assignment, event.groups, now, wall_ms)
             case Fetched():
                 self._handle_fetched(event, is_connected=is_connected)
             case Opened():
@@ -203,7 +207,8 @@ class TaskQueues:
         The others are returned in a `TierResult`, and go to the task topic.
         """
         queue, count = records.origin.queue, 0
-        must_wait = queue.ordered or self._limiting.applies_to(queue) or self._holds.filling.applies_to(queue)
+        must_wait = queue.ordered or queue.dependent
+        must_wait = must_wait or self._limiting.applies_to(queue) or self._holds.filling.applies_to(queue)
         if slots is not None and self._may_run(queue) and not must_wait:
             count = slots.room(queue.handler, queue.kind)
         if records.offsets[count:]:
@@ -306,6 +311,7 @@ class TaskQueues:
             self._index.give_back(origin, [offset])
             self.counters["parked_freed"] += 1
         out += self._ordering.poll(now)
+        self._dependents.poll(now, wall_ms)
         for peer, ask in self._holds.turns.due_asks(now):
             if not self._lender.has_lent(peer, ask.number):
                 self._lend(peer, ask, may_lend=is_connected and not self._node.is_paused(ask.queue), may_wait=False)
@@ -321,8 +327,7 @@ class TaskQueues:
         if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
             out.append(RequestPermits(*request))
         out += self._upkeep.progress(now)
-        may_sweep = is_connected and self._in_flight.tasks.total() < HANDLER_IN_FLIGHT_MAX
-        out += self._rereads.plan(now, may_sweep=may_sweep)
+        out += self._rereads.plan(now, may_sweep=is_connected and self._delivery.has_room)
         out += self._borrower.report(now) + offers
         if not self._dispatcher:
             self._holds.workers.slots = None
@@ -341,13 +346,15 @@ class TaskQueues:
         """Remove empty queues from the dispatcher, plan the sweeps and update `summary`. See `Review`."""
         self._out += self._limiting.review_claimed(self._may_run, self._wall_ms)
         yield from self._holds.review(self._wall_ms)
+        yield from self._dependents.review()
         self._wake()
         self._dispatcher.prune()
         self._lender.prune()
         if self._is_connected:
             yield from self._sweep.plan(self._now, self._wall_ms)
         summary = yield from self._upkeep.summary()
-        self.summary = replace(summary, reasons=(yield from self._holds.reasons(summary)))
+        cached_bytes = summary.cached_bytes + self._dependents.cached_bytes
+        self.summary = replace(summary, cached_bytes=cached_bytes, reasons=(yield from self._holds.reasons(summary)))
         self.counters["parked_waiting"] = sum(count.held for count in summary.counts)
 
     def _wake(self) -> None:
@@ -455,14 +462,16 @@ class TaskQueues:
             case OverflowHead(overflow, offsets):
                 offsets = self._sweep.not_copying(overflow.origin.assignment, offsets)
                 self._out += filter(None, [self._index.sort_overflow(overflow, offsets, fetched, self._now)])
+            case UnreadDependents(subqueue):
+                self._dependents.fetched(subqueue, fetched, self._now, self._wall_ms)
             case Partition() if not is_connected:  # read for a sweep, but the ledger's replica may be outdated
                 pass  # the sweep could discard a task that a new owner has claimed; it reads the range again later
             case Partition():  # read for a sweep
                 for instruction in self._sweep.visit(purpose.id.assignment, fetched, self._wall_ms):
                     if isinstance(instruction, Discard):
-                        discarded = instruction.records
-                        self._in_flight.count(discarded.origin.queue, len(discarded.offsets))
-                    self._out.append(instruction)
+                        self._delivery.discard(*instruction)
+                    else:
+                        self._out.append(instruction)
             case _:  # read for a loan that arrived without bodies
                 self._start_borrowed(purpose.records, fetched)
 

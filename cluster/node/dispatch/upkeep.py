@@ -108,8 +108,8 @@ class Upkeep:
         if 0 < oldest_ms < (tally.since_ms or math.inf):
             tally.since_ms, tally.lane = oldest_ms, subqueue.origin.queue.lane
         held = self._held.counts.get(subqueue.origin, 0)
-        tally.waiting += ready + blocked
-        tally.dispatched += max(0, len(subqueue.open) - subqueue.purged - ready - blocked - held)
+        tally.waiting += ready + blocked + subqueue.blocked  # a blocked dependent is not due, so it has no age
+        tally.dispatched += max(0, len(subqueue.open) - subqueue.purged - ready - blocked - subqueue.blocked - held)
         tally.held += held
         tally.queues += 1
         tally.ordered += blocked

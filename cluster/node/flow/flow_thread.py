@@ -167,6 +167,15 @@ class FlowThread:
         if self._tasks.gathering.note_wait(keys, now):
             self._inbox.wake()
 
+    def follow_dead_letters(self, is_discarded: Callable[[int], bool]) -> None:
+        """Provide the lookup that ends the wait of a dependent whose dead dependency is discarded."""
+        self._tasks.state.is_discarded = is_discarded
+
+    def ledger_changed(self) -> None:
+        """Take a turn if a task has finished that a dependent waits for."""
+        if self._queues.has_finished_dependency():
+            self._inbox.wake()
+
     def offer_due(self, records: RawRecords) -> None:
         """Run these due tasks if there is capacity. The delayer is later told to complete or give back each one."""
         self._inbox.put(records)
@@ -317,6 +326,8 @@ class FlowThread:
         if deliveries:
             self._queues.counters["delivered"] += sum(len(records.offsets) for records, _ in deliveries)
             self._has_tenants = self._has_tenants or any(records.origin.queue.tenant for records, _ in deliveries)
+            if any(records.origin.queue.dependent for records, _ in deliveries):  # the next link may wait for the mark
+                self._waiters_expected_until = now + WAITERS_EXPECTED_S
             self._tasks.deliver(self._tasks.classifier.events_of(deliveries), now)
             deliveries.clear()
 
@@ -344,8 +355,8 @@ class FlowThread:
                     self._delayer.complete(origin, offsets)
                 else:
                     self._delayer.give_back(origin, offsets, instruction.was_dispatched)
-            case Discard(records=records, outcome=outcome):  # tasks that end without running
-                tasks.deliver(tasks.classifier.discard(records, outcome), now)
+            case Discard(records=records, outcome=outcome, reason=reason):  # tasks that end without running
+                tasks.deliver(tasks.classifier.discard(records, outcome, reason), now)
             case Copy(keys=keys, values=values, partition=partition):
                 # Rewrite queued records at the end of the topic, for example so that Kafka can delete old ones.
                 topic = tasks_topic(self._context.settings.prefix)

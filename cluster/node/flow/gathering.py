@@ -70,11 +70,12 @@ class Gathering:
     def can_wait(self, record: Record, now: float) -> bool:
         """Return whether a task's success may be gathered, unless it has a permit.
 
-        A crash in the meantime would report an at-most-once task as abandoned, although it has succeeded.
+        A dependent is often a link of a chain, so a successor may be waiting. A crash in the meantime would report
+        an at-most-once task as abandoned, although it has succeeded.
         """
         return (
             now - record.task.stored_s >= FRESH_S
-            and not record.origin.queue.ordered
+            and not (record.origin.queue.ordered or record.origin.queue.dependent)
             and record.terms.guarantee is not Guarantee.AT_MOST_ONCE
             and record.task.key not in self._awaited_until
         )

@@ -6,7 +6,7 @@ A task is *in flight* from when it is dispatched until it is finished or returne
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -70,6 +70,7 @@ class LiveNodeState:
 
     Attributes:
         checked_at: By key, since when each task has waited for a worker slot after its check.
+        is_discarded: Returns whether an operator has discarded a dead task.
     """
 
     def __init__(self, context: FlowContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
@@ -79,6 +80,7 @@ class LiveNodeState:
         self.address, self.name = context.settings.listen, context.settings.name
         self.is_drained = self.is_connected = False
         self.checked_at: dict[int, float] = {}
+        self.is_discarded: Callable[[int], bool] = lambda key: False
 
     @property
     def rules(self) -> OperatorRules:

@@ -73,7 +73,14 @@ class TasksInFlight:
         )
         self._cancels = CancelReporter(context.cancels, ledger, executor, self.life, wake=wake)
         self._driver = LifeDriver(
-            ledger, executor, self.life, retry_planner, ReliableStore(producer, wake), history_buffer, wake=wake
+            ledger,
+            executor,
+            self.life,
+            retry_planner,
+            ReliableStore(producer, wake),
+            history_buffer,
+            wake=wake,
+            lane_of=self.state.lane,
         )
         self.settled = self._driver.settled
         self.gathering = Gathering()

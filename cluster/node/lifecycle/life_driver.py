@@ -15,9 +15,11 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import repeat
+from operator import attrgetter
 from typing import assert_never
 
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.dependencies.dead_hooks import Hook, HookKeys, hook_envelope
 from quorate.cluster.node.history.history_buffer import LONG_S, NO_TIMES, HistoryBuffer
 from quorate.cluster.node.lifecycle.events import (
     CheckAnswered,
@@ -61,16 +63,18 @@ from quorate.cluster.node.retries.failure_batches import FailureBatches, Failure
 from quorate.cluster.node.retries.failure_log import FailureLog
 from quorate.cluster.node.retries.retry_record import RetryPlanner
 from quorate.cluster.values.formats.dead_record import ORDERED_PARTITION, encode_dead
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import RunState
-from quorate.cluster.values.log.topics import dead_topic, results_topic
+from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_topic
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
 from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 
 LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
 
-ToStore = StoreResults | Failures | Undecodable
+ToStore = StoreResults | Failures | Undecodable | Hook
 
 
 class LifeDriver:
@@ -91,6 +95,7 @@ class LifeDriver:
         store: Writes results, retries and dead-letter records to Kafka.
         history_buffer: Records runs in the run history.
         wake: Wakes the flow thread when the ledger has answered.
+        lane_of: Returns the lane in which a queue's tasks would run now.
     """
 
     def __init__(
@@ -103,7 +108,9 @@ class LifeDriver:
         history_buffer: HistoryBuffer,
         *,
         wake: Callable[[], None],
+        lane_of: Callable[[QueueId], str] = attrgetter("lane"),
     ) -> None:
+        self._hook_keys, self._lane_of = HookKeys(ledger, wake), lane_of
         self._prefix, self._ledger, self._executor = retrying.prefix, ledger, executor
         self._retry_planner, self.store, self._history_buffer = retrying, store, history_buffer
         self._ledger_calls = LedgerCalls(ledger, wake)
@@ -181,6 +188,10 @@ class LifeDriver:
         for request, positions in self.store.stored(now):
             if isinstance(request, Undecodable):
                 self.settled.append(Complete(origin=request.origin, offsets=[request.offset]))
+            elif isinstance(request, Hook):
+                self._unstored.add(
+                    dead_topic(self._prefix), request.dead_partition, request.dead_key, request.dead_record
+                )
             else:
                 self.handle(WriteAcked(keys=[request.keys[at] for at in positions]), now)
         self.store.send_again(now)
@@ -193,6 +204,8 @@ class LifeDriver:
             self.handle(Tick(), now)
         if self._checks:
             self._send_checks()
+        for hook, key in self._hook_keys.turn(now):
+            self.store.store(hook, tasks_topic(self._prefix), [(encode_key(key), hook.record)])
         for failures in self._unstored.take_due(now):
             records = list(zip(map(encode_key, failures.keys), failures.values, strict=True))
             self.store.store(failures, failures.topic, records, partition=failures.partition)
@@ -365,6 +378,15 @@ class LifeDriver:
                 topic = dead_topic(self._prefix)
                 value = dead_record(instruction, record, envelope, self._retry_planner, now_ms)
                 partition = ORDERED_PARTITION if envelope.order else None
+                if (declared := self._executor.handlers.get(envelope.handler)) is not None and declared.on_dead:
+                    hook = hook_envelope(declared.on_dead, instruction.key, envelope, instruction.error, now_ms)
+                    hook_record = self._hook_record(hook, record.origin.queue.tenant)
+                    self._hook_keys.add(Hook(instruction.key, hook_record, now_ms, partition, value))
+                    return
             case _:
                 assert_never(instruction)
         self._unstored.add(topic, partition, instruction.key, value)
+
+    def _hook_record(self, hook: Envelope, tenant: str) -> bytes:
+        queue = QueueId(hook.handler, tenant=tenant, dependent=True)
+        return header_of(queue._replace(lane=self._lane_of(queue))) + encode_envelope(hook)

@@ -32,9 +32,12 @@ from quorate.cluster.node.retries.retry_record import (
     setbacks_of,
     suspicion_of,
 )
+from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import (
     CLAIMED,
+    DEPENDENCIES,
+    DOOMED,
     GUARANTEE,
     Columns,
     Envelope,
@@ -99,9 +102,9 @@ class RecordClassifier:
         event = self._plain_event([(records, claims)])
         return [event] if event else self._classify_individually(records, claims, None)
 
-    def discard(self, records: RawRecords, outcome: str) -> list[Arrival]:
+    def discard(self, records: RawRecords, outcome: str, reason: str = "") -> list[Arrival]:
         """Return the events that give these tasks a final outcome without running them."""
-        return self._classify_individually(records, {}, Disposal(Outcome(outcome)))
+        return self._classify_individually(records, {}, Disposal(Outcome(outcome), reason))
 
     def _plain_event(self, similar: Sequence[tuple[RawRecords, Mapping[int, Claim]]]) -> RecordsArrived | None:
         """Decode batches in a single pass. Return None in the unusual case that a record needs a look of its own."""
@@ -135,6 +138,8 @@ class RecordClassifier:
                 undecodable.append(Undecodable(raw_key, value, str(error), origin, offset))
                 continue
             options, disposal = envelope.options, disposal_of_all
+            if DOOMED in options:
+                disposal = disposal or Disposal(Outcome.DEAD, str(options[DOOMED]))
             if rules.is_purged(envelope.handler, origin.queue.lane, envelope.submitted_ms, origin.queue.tenant):
                 disposal = PURGED
             try:
@@ -185,6 +190,7 @@ def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
             setbacks_of(options) if is_retry else 0,
             tenant_id_of(options),
             failures_of(envelope).get(DEFAULT_RULE, 0) if is_retry else 0,
+            found.keys if DEPENDENCIES in options and (found := dependencies_of(options)) else b"",
         ),
     )
 
@@ -216,6 +222,7 @@ def _plain_records(
         zeros,  # setbacks
         repeat(""),  # tenant
         zeros,  # failures
+        repeat(b""),  # after
     )
     record_columns: tuple[Iterable[Any], ...] = (
         map(_new, repeat(Task), zip(*task_columns, strict=False)),

@@ -17,11 +17,13 @@ from typing import NamedTuple
 
 from quorate.cluster.values.log.queues import (
     INDEX_BYTES_MAX,
+    INDEX_BYTES_PER_DEPENDENT,
     INDEX_BYTES_PER_QUEUE,
     INDEX_BYTES_PER_TASK,
     IndexSummary,
     QueueCount,
 )
+from quorate.cluster.values.log.reasons import Cause
 from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 
 FALLBACK_MS = 60_000  # how long the last complete counts are used
@@ -208,6 +210,9 @@ def _handlers_filling(summary: IndexSummary) -> Iterable[str]:
     sizes = Counter[str]()
     for one in summary.counts:
         sizes[one.handler] += unfinished(one) * INDEX_BYTES_PER_TASK + one.queues * INDEX_BYTES_PER_QUEUE
+    for handler, reason, tasks in summary.reasons:
+        if reason.cause is Cause.AFTER:
+            sizes[handler] += tasks * INDEX_BYTES_PER_DEPENDENT
     rest = sizes.total()
     for handler, size in sizes.most_common():
         yield handler

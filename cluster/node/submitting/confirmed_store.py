@@ -34,8 +34,6 @@ from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
-# The retry of a dead-lettered task gets a unique value with this prefix, so that repeating the request adds no task.
-DEAD_VALUE = "dead:"
 ORDER_IS_FULL = (
     f"the order key has {TASKS_PER_ORDER_MAX:,} unfinished tasks, or the cluster has {TASKS_MAX:,} tasks with "
     "order keys: submit again when some have finished"

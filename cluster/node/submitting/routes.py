@@ -43,7 +43,7 @@ class Route(NamedTuple):
     """Where and how similar tasks are stored. `Routes.of` decides which tasks are similar."""
 
     topic: str
-    header: bytes  # for tasks without a tenant, expiry or order key; empty during an upgrade from version 0.1 or 0.2
+    header: bytes  # for tasks without options that affect the queue; empty during an upgrade from version 0.1 or 0.2
     queue: QueueId
     options: Mapping[str, str]  # the envelope options that express the tasks' delivery guarantee
 
@@ -115,11 +115,13 @@ class Routes:
         value = encode_new_task(task, route.options, int(now), expires_ms, with_tenant=tenant_in_envelope)
         values = with_arguments(value, arguments) if len(arguments) > 1 else [value]
         if due_ms is None:
-            if header and (task.tenant or expires_ms or task.order_key):
+            if header and (task.tenant or expires_ms or task.order_key or task.after):
                 # These options put the task in a different queue, so it needs its own header.
                 handler, kind, priority, lane = route.queue[:4]
                 tenant, expires, ordered = tenant_digest(task.tenant), bool(expires_ms), bool(task.order_key)
-                header = header_of(QueueId(handler, kind, priority, lane, tenant, expires, ordered=ordered))
+                header = header_of(
+                    QueueId(handler, kind, priority, lane, tenant, expires, None, ordered, bool(task.after))
+                )
             return route.topic, [header + one for one in values], int(now)
         # `DUE` is the highest priority, for tasks that are to run as soon as they are due.
         priority_when_due = DUE if task.when_due == WhenDue.RUN else task.priority

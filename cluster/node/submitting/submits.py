@@ -31,6 +31,7 @@ from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.key_blocks import OWNERSHIP_UNCONFIRMED, KeyBlocks
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Route, Routes
+from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, RunIf, highest_dependency
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.refusals import (
@@ -38,6 +39,7 @@ from quorate.cluster.values.refusals import (
     encode_new_task,
     order_digest,
     predecessor_refusal,
+    refuse_after,
     refuse_key,
     refuse_options,
     unique_until_ms,
@@ -74,6 +76,7 @@ class Submits:
         absent: Returns the handlers of remote workers that have not reconnected since this node restarted. Tasks for
             these handlers are still accepted.
         debounced: Stores the tasks that have a debounce key. Without it, they are refused.
+        before_0_5: Returns the nodes that could not read a task with dependencies.
     """
 
     def __init__(
@@ -94,7 +97,9 @@ class Submits:
         may_issue_keys: Callable[[float], bool] = lambda _timeout_s: True,
         absent: Callable[[], Collection[str]] = tuple,
         debounced: DebouncedSubmits | None = None,
+        before_0_5: Callable[[], Collection[str]] = tuple,
     ) -> None:
+        self._before_0_5 = before_0_5
         self._ledger, self._debounced, self._rules = ledger, debounced, rules
         self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
         self._may_issue_keys, self._writes_task_log = may_issue_keys, writes_task_log
@@ -135,6 +140,9 @@ class Submits:
             return self._submit_similar(tasks, deadline)
         tasks = list(tasks)
         routes = self._routes.of(tasks)
+        if any(task.after for task in tasks) and (not self._writes_task_log() or self._before_0_5()):
+            too_early = Submitted(key=0, error=AFTER_NEEDS_UPGRADE, code="unavailable")
+            routes = [too_early if task.after else route for task, route in zip(tasks, routes, strict=True)]
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
         answers = [self._refuse_task(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
@@ -189,7 +197,9 @@ class Submits:
     def _share_one_verdict(self, tasks: SimilarTasks) -> bool:
         """Return whether the tasks need nothing from the ledger, and validating one of them validates all."""
         return (
-            not (tasks.shared.unique or must_arrive_in_order(tasks) or has_prefix(tasks.arguments))
+            not (
+                tasks.shared.unique or tasks.shared.after or must_arrive_in_order(tasks) or has_prefix(tasks.arguments)
+            )
             and 0 < min(tasks.keys) <= max(tasks.keys) < self._ledger.high_water()
             and max(map(len, tasks.arguments)) < PAYLOAD_BYTES_MAX // 2
             and len(set(map(call_shape, tasks.arguments))) == 1
@@ -289,6 +299,8 @@ class Submits:
         refused = refuse_options(task, time.time() * 1000)
         if task.cost != 1 and not refused:
             refused = refuse_cost(task, self._known.limits(task.handler), self._rules())
+        if (task.after or task.run_if != RunIf.SUCCEEDED) and not refused:
+            refused = refuse_after(task, self._ledger.high_water(), is_behind=is_behind)
         return refused or refuse_key(task.key, self._ledger.high_water(), is_behind=is_behind)
 
     def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
@@ -297,7 +309,9 @@ class Submits:
         Keys from `high_water()` upward have not been issued, as far as the replica knows. If a task has such a key, the
         replica first tries to catch up with the leader (`barrier`).
         """
-        if max((key for key in keys_of(tasks) if key <= KEY_MAX), default=0) < self._ledger.high_water():
+        distinct = [tasks.shared] if isinstance(tasks, SimilarTasks) else tasks
+        keys = [*keys_of(tasks), *(highest_dependency(task) for task in distinct if task.after)]
+        if max((key for key in keys if key <= KEY_MAX), default=0) < self._ledger.high_water():
             return False
         try:
             self._ledger.barrier(timeout_s=min(BARRIER_S, timeout_s))

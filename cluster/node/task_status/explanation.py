@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 
+from quorate.cluster.node.dependencies.reports import Awaited, awaited_sentence
 from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
 from quorate.cluster.values.formats.envelope import Envelope
@@ -55,6 +56,7 @@ class TaskFacts:
         longest_running: The longest-running task in its lane on this node.
         waits_for: The first unfinished task with its order key, unless that is the task itself.
         predecessors: How many unfinished tasks with its order key come before it.
+        awaited: The unfinished tasks that it was submitted to run after.
     """
 
     status: TaskStatus
@@ -78,6 +80,7 @@ class TaskFacts:
     longest_running: RunningTask | None = None
     waits_for: TaskStatus | None = None
     predecessors: int = 0
+    awaited: Awaited | None = None
 
 
 def explain(facts: TaskFacts, utc_offset_s: int) -> tuple[WhyView, ...]:
@@ -189,6 +192,8 @@ class _Explainer:
                 f"the task is waiting for task {first.key}, which has the same {option} key and is {first.state.value}{more}: "
                 f"see `quorate explain {first.key}`",
             )
+        if facts.awaited is not None:
+            yield "after", awaited_sentence(facts.awaited)
         for pause in facts.paused:
             kind, name = pause.subject.kind, pause.subject.name
             yield (

@@ -26,6 +26,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.dependencies.reports import awaited_by
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.limit_commands import Change
@@ -74,6 +75,7 @@ class Explanations:
         peers: Asks all nodes why they do not start a task.
         limits: Returns the operators' current pauses, purges and limits.
         lane_for: Returns the lane for a handler and a task's `kind`.
+        is_discarded: Returns whether an operator has discarded a dead task.
     """
 
     def __init__(
@@ -93,11 +95,12 @@ class Explanations:
         *,
         limits: Callable[[], LimitsState],
         lane_for: Callable[[str, str], Lane],
+        is_discarded: Callable[[int], bool],
     ) -> None:
         self._name, self._ledger, self._executor, self._flow = name, ledger, executor, flow
         self._tasks, self._delays, self._stored, self._history = tasks, delays, stored, history
         self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
-        self._orders, self._peers = orders, peers
+        self._orders, self._peers, self._is_discarded = orders, peers, is_discarded
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
@@ -112,7 +115,7 @@ class Explanations:
         facts = TaskFacts(
             status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._ledger.leader() is not None
         )
-        facts = self._with_record(facts, deadline)
+        facts = self._with_dependencies(self._with_record(facts, deadline), deadline)
         runs = self._runs(key, facts.submitted_ms, deadline)
         if runs and not facts.handler:
             facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
@@ -224,6 +227,19 @@ class Explanations:
             return facts
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))
         return replace(facts, waits_for=first, predecessors=unfinished.index(facts.status.key))
+
+    def _with_dependencies(self, facts: TaskFacts, deadline: float) -> TaskFacts:
+        """If the task waits for its dependencies, add the first of them. Busy workers and limits do not matter yet."""
+        if facts.envelope is None or (awaited := awaited_by(facts.envelope, self._ledger, self._is_discarded)) is None:
+            return facts
+        left_s = max(0.1, deadline - time.monotonic())
+        statuses = self._tasks.status(awaited.keys, with_result=False, timeout_s=left_s / 4)
+        unseen = {one.key: 0 for one in statuses if one.state is TaskState.WAITING and not (one.attempt or one.error)}
+        unsubmitted: list[int] = []
+        with suppress(Unavailable):
+            found, is_complete = self._stored.find(unseen, left_s / 3) if unseen else ({}, False)
+            unsubmitted = [key for key in unseen if is_complete and key not in found and not self._ledger.outcome(key)]
+        return replace(facts, awaited=awaited._replace(statuses=statuses, unsubmitted=unsubmitted), reasons=())
 
     def _with_rules(self, facts: TaskFacts) -> TaskFacts:
         """Add the pauses and purges that apply to the task, and the longest-running task in its lane on this node."""

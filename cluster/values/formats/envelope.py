@@ -4,11 +4,12 @@ A record's value is two magic bytes, a version byte, and the fields of `Envelope
 
     version 1     [handler, arguments, after, submitted_ms]                  (read, but no longer written)
     version 2     [handler, kind, arguments, after, submitted_ms]
-    version 3, 4  [handler, kind, arguments, after, submitted_ms, options]
+    version 3-5   [handler, kind, arguments, after, submitted_ms, options]
 
 `options` is a map of rarely needed fields. Nearly all tasks have none, and are written as version 2. A node preserves
-options that it does not know, but does not act on them. An option that must not be ignored is a *duty*; the only one is
-the expiry time. A task with a duty is written as version 4, which older nodes refuse instead of running it too late.
+options that it does not know, but does not act on them. An option that must not be ignored is a *duty*. A task
+with an expiry time is written as version 4, and one with dependencies as version 5. Older nodes refuse these instead of
+running them too late or too early.
 
 `arguments` stays encoded as a msgpack bin, so a node passes it to a worker without decoding user data.
 
@@ -30,14 +31,16 @@ from quorate.cluster.values.formats.separator import SEPARATOR
 from quorate.executor.internal_api import MARKER, join_zones, split_zones
 
 MAGIC = b"QT"
-VERSION = 4  # the newest
+VERSION = 5  # the newest
+VERSION_WITH_EXPIRY = 4
 VERSION_WITHOUT_DUTIES = 3
 VERSION_WITHOUT_OPTIONS = 2
 VERSION_WITHOUT_KIND = 1
 # The first three bytes of a record. Each task is written in the lowest of these versions that can hold it.
 HEAD = MAGIC + bytes([VERSION_WITHOUT_OPTIONS])
 HEAD_WITH_OPTIONS = MAGIC + bytes([VERSION_WITHOUT_DUTIES])
-HEAD_WITH_DUTIES = MAGIC + bytes([VERSION])
+HEAD_WITH_DUTIES = MAGIC + bytes([VERSION_WITH_EXPIRY])
+HEAD_WITH_DEPENDENCIES = MAGIC + bytes([VERSION])
 
 # The names of the options.
 RETRY_OF = "retry_of"  # the key of the dead task that this task retries
@@ -53,6 +56,8 @@ ORDER = "order"  # the digest of the order key, a positive integer; tasks that s
 COST = "cost"  # the units that the task uses of weighted limits; omitted if it is 1
 REVISION = "revision"  # of a debounced task, which has one record per submit; only one revision runs
 FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
+DEPENDENCIES = "dependencies"  # the options `after` and `run_if` of the submit (`values/dependencies.py`)
+DOOMED = "doomed"  # why the task must be dead-lettered without a run
 TRACE = "trace"  # the `traceparent` of the span that submitted it
 METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
 # The time zone names of the datetimes in the arguments. In memory they are a prefix of `arguments`, which older nodes
@@ -181,6 +186,7 @@ def encode_envelope(envelope: Envelope, *, headroom_bytes: int = 0) -> bytes:
     if not options:
         return encode_task(*fields)
     head = HEAD_WITH_DUTIES if EXPIRES in envelope.options else HEAD_WITH_OPTIONS
+    head = HEAD_WITH_DEPENDENCIES if DEPENDENCIES in options else head
     return head + _checked(envelope.handler, envelope.kind, msgpack.packb((*fields, options)), headroom_bytes)
 
 
@@ -232,7 +238,7 @@ def decode_envelope(value: bytes | None) -> Envelope:
     options: dict[str, Any] = {}
     version = value[2]
     match version, fields:  # `str() as kind` is 0.7 us faster than the positional pattern `str(kind)`
-        case 3 | 4, [
+        case 3 | 4 | 5, [
             str() as handler,
             str() as kind,
             bytes() as arguments,

@@ -17,7 +17,14 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.formats.envelope import (
+    DEPENDENCIES,
+    EXPIRES,
+    FAILURES,
+    Envelope,
+    decode_envelope,
+    tenant_of,
+)
 from quorate.cluster.values.log.legacy_topics import read_legacy
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
@@ -57,8 +64,9 @@ def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
         call = call_shape(envelope.arguments)
         if call is not None and sum(len(str(name)) + 1 for name in call.names) > CALL_CHARACTERS_MAX:
             call = None
-    tenant, is_ordered = tenant_of(options), bool(envelope.order)
-    return QueueId(envelope.handler, envelope.kind, priority, lane, tenant, EXPIRES in options, call, is_ordered)
+    is_dependent = DEPENDENCIES in options and not envelope.after  # a retry has passed its dependencies
+    traits = tenant_of(options), EXPIRES in options, call, bool(envelope.order), is_dependent
+    return QueueId(envelope.handler, envelope.kind, priority, lane, *traits)
 
 
 def decode_queue(fields: Any) -> QueueId:
@@ -71,8 +79,8 @@ def decode_queue(fields: Any) -> QueueId:
             and priority in QUEUES
             and lane in LANES
         ):
-            is_ordered = more[:1] == [True]  # this field is optional
-            queue = QueueId(handler, kind, priority, lane, tenant, expires, None, is_ordered)
+            is_ordered, is_dependent = more[:1] == [True], more[1:2] == [True]  # these fields are optional
+            queue = QueueId(handler, kind, priority, lane, tenant, expires, None, is_ordered, is_dependent)
             match call:
                 case None:
                     return queue

@@ -29,6 +29,7 @@ class QueueId(NamedTuple):
         call: Normally None. If some node's version of the handler does not accept the tasks' arguments, this is their
             shape: the number of positional arguments and the names of the keyword arguments.
         ordered: Whether the tasks have an order key.
+        dependent: Whether the tasks must first wait for others to finish.
     """
 
     handler: str
@@ -39,6 +40,7 @@ class QueueId(NamedTuple):
     expires: bool = False
     call: CallShape | None = None
     ordered: bool = False
+    dependent: bool = False
 
     def other_variant(self) -> QueueId:
         """Return the queue that differs from this one only in `expires`."""
@@ -99,6 +101,7 @@ class IndexSummary:
 # Above this index size, new tasks are refused for the handlers that fill the index. At twice this size, the node stops
 # reading records into the index.
 INDEX_BYTES_MAX = 256 << 20
-# The size of an index is estimated from these two figures.
+# The size of an index is estimated from these figures.
 INDEX_BYTES_PER_TASK = 4  # two roaring bitmaps with at most two bytes per offset each
 INDEX_BYTES_PER_QUEUE = 1500
+INDEX_BYTES_PER_DEPENDENT = 300  # while it waits for its dependencies

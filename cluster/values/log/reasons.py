@@ -41,6 +41,7 @@ class Cause(enum.Enum):
     NAMED_LIMIT = "named-limit", "named-limit", Reach.NODE
     UPGRADE = "upgrade", "upgrade", Reach.NODE
     ORDER = "order-key", "order", Reach.TASK
+    AFTER = "after", "after", Reach.TASK
     CHECK = "check", "check", Reach.TASK
     PROBATION = "probation", "probation", Reach.TASK
     BATCH = "batch", "batch", Reach.HANDLER

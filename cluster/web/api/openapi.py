@@ -100,6 +100,7 @@ def _schemas() -> Json:
         "unique_scope": _value("string", UNIQUE_SCOPE_HELP, default=""),
         "at": _value("string", help_of(NewTask, "at_ms"), format="date-time"),
         "cost": _value("integer", help_of(NewTask, "cost"), minimum=1, default=1),
+        "after": _value("array", help_of(NewTask, "after"), items=key),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},
     }
     progress = _object(

@@ -99,6 +99,7 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         module=terms.module[:NAME_CHARS_MAX],
         retry=_read_retry(terms.retry) if terms.HasField("retry") else Retry(),
         limits=tuple(map(_read_limit, terms.limits)),
+        on_dead=terms.on_dead,
     )
 
 
@@ -153,6 +154,7 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
         finishes_when_cancelled=handler.finishes_when_cancelled,
         parameters=handler.parameters,
         module=handler.module,
+        on_dead=handler.on_dead,
         limits=[pb.LimitTerms(**asdict(limit)) for limit in handler.limits],
         check=None if check is None else _check_message(check),
         retry=pb.RetryTerms(
@@ -212,6 +214,8 @@ def run_message(
             run.setbacks = task.setbacks
         if task.attempt > 1 and task.failures is not None:
             run.failures = task.failures
+        if task.after:
+            run.after = task.after
         if task.tenant:
             run.tenant = task.tenant
         if task.level != Level.NORMAL:

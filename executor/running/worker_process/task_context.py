@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from quorate.executor.handlers.context import Context
 from quorate.executor.retries import Retry
 from quorate.executor.running.ipc.task_fields import TRACE
+from quorate.executor.values.key_sequence import unpack_keys
 from quorate.executor.values.task import Level, Task
 from quorate.executor.values.traces import traceparent_here
 
@@ -28,6 +29,7 @@ def context_of(task: Task, retry: Retry | None, **callbacks: Any) -> Context:
         metadata=task.metadata,
         lost_attempts=max(0, task.attempt - 1 - task.answered),
         tenant=task.tenant,
+        after=unpack_keys(task.after) if task.after else (),
         priority=Level(max(task.level, Level.HIGH)).name.lower(),
         is_last_attempt=retry is None or failures + 1 >= retry.max_attempts,
         **callbacks,

@@ -264,7 +264,7 @@ def _count_within(batch: list[Task], bytes_max: int) -> int:
     """Return how many leading tasks fit in `bytes_max`, but at least one."""
     total_bytes = 0
     for count, task in enumerate(batch):
-        total_bytes += len(task.arguments) + len(task.metadata)
+        total_bytes += len(task.arguments) + len(task.metadata) + len(task.after)
         if total_bytes > bytes_max:
             return max(1, count)
     return len(batch)

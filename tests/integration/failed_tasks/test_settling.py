@@ -17,7 +17,7 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.node.submitting.confirmed_store import DEAD_VALUE
+from quorate.cluster.node.dependencies.verdict import DEAD_VALUE
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.topics import dead_topic, tasks_topic

@@ -18,7 +18,9 @@ from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.values.log.queues import IndexSummary, QueueId
-from quorate.cluster.values.log.reasons import Reason, Waiting
+from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
+
+DEPENDENCIES = Reason(Cause.AFTER, "waiting for the tasks that they were submitted to run after")
 
 
 class Holds:
@@ -30,7 +32,7 @@ class Holds:
     """
 
     def __init__(self, index: Index, borrower: Borrower, ordering: Ordering, ledger: Ledger, node: NodeState) -> None:
-        self._borrower, self._node = borrower, node
+        self._index, self._borrower, self._node = index, borrower, node
         self.filling, self.limiting = Filling(index, borrower, node), Limiting(index, borrower, ledger, node)
         self.pauses = Pauses(index, node, self.limiting.has_tasks)
         self.turns = Turns(ordering, self.limiting.account, self.limiting.needs)
@@ -84,6 +86,10 @@ class Holds:
             if each.ordered:
                 reason = self.pauses.reason(QueueId(each.handler, each.kind)) or EARLIER_TASKS
                 yield Waiting(each.handler, reason, each.ordered)
+        for subqueue in list(self._index.gated):
+            if tasks := subqueue.blocked:
+                queue = subqueue.origin.queue
+                yield Waiting(queue.handler, self.pauses.reason(QueueId(*queue[:2])) or DEPENDENCIES, tasks)
         yield from self._node.waiting_in_flight()
         for queue, tasks in Counter(self._node.checked_queues()).items():
             if (awaited := self.workers.reason(queue)) is not None:

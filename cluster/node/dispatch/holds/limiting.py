@@ -33,7 +33,7 @@ from quorate.cluster.node.permits.needs import Need, needs_of
 from quorate.cluster.node.permits.permits_table import count_fitting
 from quorate.cluster.node.permits.waiters import ReservedTask, Waiter, Waiters
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, keys_or_zeros
+from quorate.cluster.values.formats.envelope import DOOMED, Envelope, decode_envelope, keys_or_zeros
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Reason
 from quorate.cluster.values.log.records import RawRecords, Source
@@ -275,9 +275,10 @@ class Limiting(Hold):
         )
 
     def is_over(self, queue: QueueId, envelope: Envelope | None, wall_ms: int) -> bool:
-        """Return whether a task was purged or has expired, so that it will not run."""
+        """Return whether a task was purged, has expired or has a failed dependency, so that it will not run."""
         return envelope is not None and (
             0 < envelope.expires_ms <= wall_ms
+            or DOOMED in envelope.options
             or self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms, queue.tenant)
         )
 

@@ -45,6 +45,10 @@ function settlement(dead) {
   return dead.settled ? `This task was ${dead.settled}.` : html`<a href="#dead?${new URLSearchParams({ handler: dead.handler })}">Retry or discard it</a>`;
 }
 
+// Links each "task 123" in a sentence to the page of that task.
+const withTaskLinks = (text) =>
+  text.split(/\btask (\d+)\b/).map((part, index) => (index % 2 ? html`<a href="#tasks?key=${part}">task ${part}</a>` : withCode(part)));
+
 function detail(one, { mayAct, reload }) {
   const cancel = async () => {
     const isDone = await confirmAction(`Cancel task ${one.key}? A running task is interrupted and may already have had part of its effect.`, "Cancel task", { act: "cancel", keys: [one.key] });
@@ -56,7 +60,7 @@ function detail(one, { mayAct, reload }) {
   const isOpen = ["delayed", "waiting", "running", "retrying"].includes(one.state);
   const progress = one.progress, more = one.dead ?? one.doubt, argumentsText = more?.arguments ?? one.arguments;
   return html`<p><a href="#tasks">Recent runs</a></p><h2>${one.handler} ${one.key}: ${one.state}</h2>
-    ${one.whys.map((text) => html`<p>${withCode(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
+    ${one.whys.map((text) => html`<p>${withTaskLinks(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
     ${progress ? html`<p>Progress: ${progress.done}${progress.total ? ` of ${progress.total}` : ""} ${progress.note}</p>` : nothing}
     ${mayAct && isOpen ? html`<div class="tools">${one.due_ms ? html`<button @click=${runNow}>Run now</button>` : nothing}<button @click=${cancel}>Cancel</button></div>` : nothing}
     ${one.dead ? html`<p>${settlement(one.dead)}</p>` : nothing}

@@ -1,0 +1,100 @@
+"""Submits the `on_dead` task of a task that has failed permanently, once, whenever a node dies.
+
+The *hook* is stored before the dead task is marked, so it cannot be lost. It is a dependent of that task, and runs only
+if the mark says dead. Its key is bound to the dead key in the ledger, so a node that repeats these steps stores the
+same task again:
+
+    reserve a key -> bind it -> store the hook -> store the dead-letter record -> mark
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from typing import Any, NamedTuple, Protocol
+
+from quorate.cluster.node.retries.retry_record import cut
+from quorate.cluster.values.dependencies import IF_DEAD, Dependencies
+from quorate.cluster.values.formats.envelope import DEPENDENCIES, TENANT_ID, TRACE, Envelope
+from quorate.consensus import BindAnswer, ConsensusError
+from quorate.executor import PayloadError, decode_arguments, encode_arguments
+from quorate.executor.internal_api import pack_keys
+
+HOOK_VALUE = "on_dead:"  # followed by the dead task's key, this is the unique value of its hook
+BOUND_MS = 86_400_000  # a node that was cut off may report the same failure long after the hook has run
+ERROR_BYTES_MAX = 4000
+CALLS_MAX = 500
+REPEAT_AFTER_S = 0.2
+
+
+def hook_envelope(handler: str, key: int, dead: Envelope, error: str, now_ms: int) -> Envelope:
+    """Return the task that calls `handler(key, args, kwargs, error)` once the task `key` is dead."""
+    message = cut(error.partition("\nTraceback ")[0], ERROR_BYTES_MAX)
+    try:
+        arguments = encode_arguments([key, *decode_arguments(dead.arguments), message], {})
+    except PayloadError as problem:
+        arguments = encode_arguments([key, [], {}, f"{message} (the arguments are omitted: {problem})"], {})
+    options = {name: dead.options[name] for name in (TENANT_ID, TRACE) if name in dead.options}
+    options[DEPENDENCIES] = Dependencies(pack_keys([key]), IF_DEAD)
+    return Envelope(handler=handler, arguments=arguments, submitted_ms=now_ms, options=options)
+
+
+class Hook(NamedTuple):
+    """The `record` of a hook, and the dead-letter record that may be written once it is stored."""
+
+    dead_key: int
+    record: bytes
+    now_ms: int
+    dead_partition: int | None
+    dead_record: bytes
+
+
+class Keys(Protocol):
+    def reserve_future(self, count: int) -> Future[range]: ...
+    def bind_future(self, value: str, key: int, until_ms: int) -> Future[BindAnswer]: ...
+
+
+class HookKeys:
+    """Obtains each hook's key, and repeats the ledger's calls until they succeed. `wake` is called on any thread."""
+
+    def __init__(self, ledger: Keys, wake: Callable[[], None]) -> None:
+        self._ledger, self._wake = ledger, wake
+        self._without_key: list[Hook] = []
+        self._answers: deque[tuple[Sequence[Hook], Future[Any]]] = deque()
+        self._calls, self._next_call_s = 0, 0.0
+
+    def add(self, hook: Hook) -> None:
+        self._without_key.append(hook)
+
+    def turn(self, now: float) -> list[tuple[Hook, int]]:
+        """Make the calls that are due, and return the hooks whose keys are now bound."""
+        bound: list[tuple[Hook, int]] = []
+        while self._answers:
+            hooks, future = self._answers.popleft()
+            self._calls -= 1
+            try:
+                answer = future.result()
+            except (ConsensusError, TimeoutError):
+                self._without_key += hooks
+                self._next_call_s = now + REPEAT_AFTER_S
+                continue
+            if isinstance(answer, range):
+                for hook, key in zip(hooks, answer, strict=True):
+                    value = f"{HOOK_VALUE}{hook.dead_key}"
+                    self._track([hook], self._ledger.bind_future(value, key, hook.now_ms + BOUND_MS))
+            else:
+                bound.append((hooks[0], answer.key))
+        if self._without_key and not self._calls and now >= self._next_call_s:
+            hooks, self._without_key = self._without_key[:CALLS_MAX], self._without_key[CALLS_MAX:]
+            self._track(hooks, self._ledger.reserve_future(len(hooks)))
+        return bound
+
+    def _track(self, hooks: Sequence[Hook], future: Future[Any]) -> None:
+        self._calls += 1
+        future.add_done_callback(partial(self._answered, hooks))
+
+    def _answered(self, hooks: Sequence[Hook], future: Future[Any]) -> None:
+        self._answers.append((hooks, future))
+        self._wake()
