@@ -7,7 +7,7 @@ First, a task is normally examined only when it is about to run, so a blocked qu
 tasks forever. The sweep looks up each task's key in the ledger, and:
 
 - removes the task from the index if the ledger already has its outcome;
-- otherwise keeps the task if a live node has claimed it in order to run it;
+- otherwise keeps the task if a live node has claimed it in order to run it, but holds a purged record (`held.py`);
 - otherwise discards the task if it has expired or was purged, or rewrites it if its handler was renamed.
 
 Second, one old task holds back the committed offset, so Kafka must keep all the finished records after it. When the
@@ -26,7 +26,7 @@ from dataclasses import dataclass
 
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dispatch.held import blocked_keys
+from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
 from quorate.cluster.node.dispatch.ordering import Ordering
@@ -58,6 +58,7 @@ NEWEST_KEPT = 100  # the last tasks of a purged subqueue stay in it, as they may
 # The actions for a record. An action can also be an `Outcome`, with which the task is then discarded.
 _REMOVE = "executed"  # the task has already finished, so remove it from the index
 _RENAME = "renamed"  # rewrite the record with the handler's new name
+_HOLD = "held"  # the task was purged but is in progress, so examine the record again when that has ended
 _KEEP = ""  # the task must still run, so leave its record in place or copy it forward
 
 
@@ -86,8 +87,15 @@ class Sweep:
     """
 
     def __init__(
-        self, index: Index, ordering: Ordering, ledger: Ledger, node: NodeState, is_busy: Callable[[int], bool]
+        self,
+        index: Index,
+        held: HeldRecords,
+        ordering: Ordering,
+        ledger: Ledger,
+        node: NodeState,
+        is_busy: Callable[[int], bool],
     ) -> None:
+        self._held = held
         self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
         # The passes in progress by assignment.
         self._passes: dict[int, _Pass] = {}
@@ -316,8 +324,12 @@ class Sweep:
                 action = _REMOVE
             elif self._is_busy(key) and not (key and _is_task(group.values[position])):
                 continue  # it is being dead-lettered without a mark, so a copy would be dead-lettered again
-            elif not key or key in blocked or self._is_busy(key):
+            elif not key:
                 action = _KEEP
+            elif key in blocked or self._is_busy(key):
+                # A record is examined for a purge only once, unless it is copied or returns to its subqueue.
+                is_last_visit = group.offsets[position] >= copy_below
+                action = _HOLD if is_last_visit and self._is_purged(group.queue, group.values[position]) else _KEEP
             else:
                 action = self._action_for(group.queue, group.values[position], claims.get(key), wall_ms)
             stays_in_place = action == _KEEP and group.offsets[position] >= copy_below
@@ -335,6 +347,8 @@ class Sweep:
             self._index.give_back(subqueue.origin, list(ordered_offsets))
             if action == _REMOVE:
                 self._index.remove(subqueue.origin, records.offsets)
+            elif action == _HOLD:
+                self._hold(subqueue, records)
             elif action == _RENAME:
                 out += self._rename(subqueue, records, claims)
             else:
@@ -361,6 +375,19 @@ class Sweep:
         _, offsets, raw_keys, values = among(group, taken_offsets)  # only the records at these offsets
         self.counters["parked_cancelled"] += len(offsets)
         return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
+
+    def _hold(self, subqueue: Subqueue, group: RecordGroup) -> None:
+        """Hold those of these records that are still waiting."""
+        _, offsets, raw_keys, _ = among(group, self._index.take_waiting(subqueue, group.offsets))
+        for key, offset in zip(keys_or_zeros(raw_keys), offsets, strict=True):
+            self._held.add(subqueue.origin, key, offset)
+
+    def _is_purged(self, queue: QueueId, value: bytes) -> bool:
+        try:
+            submitted_ms = decode_envelope(value).submitted_ms
+        except RecordError:
+            return False
+        return self._node.rules.is_purged(queue.handler, queue.lane, submitted_ms, queue.tenant)
 
     def _action_for(self, queue: QueueId, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, `_RENAME` or `_KEEP`."""

@@ -96,7 +96,7 @@ class TaskQueues:
         self._lender = Lender(self._index, ledger, node, holds.shared)  # the loans to other nodes
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
         # others to the end of their partition so that the committed offset can advance.
-        self._sweep = Sweep(self._index, self._ordering, ledger, node, self._lender.is_busy)
+        self._sweep = Sweep(self._index, self._held, self._ordering, ledger, node, self._lender.is_busy)
         # Plans the reads from Kafka by offset: for the cache, the sweep, and loans that arrive without bodies.
         self._rereads = Rereads(self._index, self._sweep)
         # Reports the offsets to commit, hands partitions over, and builds `summary`.

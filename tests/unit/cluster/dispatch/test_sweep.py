@@ -45,6 +45,21 @@ def test_a_purge_discards_the_earlier_tasks_once_but_not_a_running_one() -> None
     assert not only(Reread, node.run(30))
 
 
+@pytest.mark.parametrize("has_finished", [True, False])
+def test_a_purged_record_leaves_a_paused_queue_once_its_task_is_no_longer_in_flight(has_finished: bool) -> None:
+    node = OneNode()
+    node.submit(A)
+    node.state.in_flight.add(1)  # from another record of the same task
+    node.state.rules = OperatorRules(paused={"a"}, purged_handlers={"a": 500})
+    instructions = node.run(10)
+    assert (len(only(Reread, instructions)), only(Discard, instructions)) == (1, [])
+    node.state.in_flight.clear()
+    if has_finished:
+        node.ledger.mark(1)
+    assert discarded(node, 1) == ([] if has_finished else [("cancelled", [0])])
+    assert bool(node.queues.summary.counts) != has_finished
+
+
 def test_tasks_expire_while_they_wait() -> None:
     node = OneNode()
     node.submit(A._replace(expires=True), expires_ms=60_000)
