@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.node.dispatch import lender, order_confirmation, upkeep
+from quorate.cluster.node.dispatch import delivery, lender, order_confirmation, upkeep
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.holds import filling
 from quorate.cluster.node.dispatch.holds.this_node import InFlight
@@ -37,6 +37,7 @@ from tests.dispatch.successes import GATHERING_MUTANTS
 
 _visit, _events, _take, _checkpoint = Sweep.visit, RecordClassifier.events, Index.take, Partition._checkpoint
 _admit, _head, _assign = Delivery.admit, Ordering._head, Scanner.assign
+_MISS_STALE_RECORDS = delivery, "_is_stale", lambda *_: False  # as the ledger check does while its replica lags
 
 
 def _borrowing(seed: int) -> Scenario:
@@ -142,7 +143,9 @@ MUTANTS = LIFECYCLE_MUTANTS | {
     ),
     "returned-loan-completes": Mutant((lender.Lender, "_take_back", _complete_returned), EARLY, _borrowing),
     "rescan-reruns-failed-attempts": Mutant(
-        (RecordClassifier, "events", _ignore_claims), "failed attempt ran again", scenario.rescanned
+        [(RecordClassifier, "events", _ignore_claims), _MISS_STALE_RECORDS],
+        "failed attempt ran again",
+        scenario.rescanned,
     ),
     "handover-does-not-wait-for-claims": Mutant(
         (upkeep.Upkeep, "_may_hand_over", lambda *_: True), TWICE, scenario.contended
@@ -171,7 +174,9 @@ MUTANTS = LIFECYCLE_MUTANTS | {
         scenario.contended,
     ),
     "a-stale-record-is-dead-lettered": Mutant(
-        (RecordClassifier, "events", _dead_letter_without_a_claim), "wrong outcome", scenario.renamed_twice
+        [(RecordClassifier, "events", _dead_letter_without_a_claim), _MISS_STALE_RECORDS],
+        "wrong outcome",
+        scenario.renamed_twice,
     ),
     "a-release-is-a-setback": Mutant(
         (backlog, "setbacks", lambda task: task.attempt - 1 - task.answered), "too slow", scenario.released_batches

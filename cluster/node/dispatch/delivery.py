@@ -3,7 +3,7 @@
 One task can reach several nodes, or be stored in several records. Before a record is delivered or lent, `admit`
 therefore looks up the task's key in the ledger:
 
-- If the task has already finished, the record is completed without running.
+- If the task has already finished or has moved on to a later attempt, the record is completed without running.
 - If the task is running elsewhere or awaits an operator's decision, the record is held outside its queue. The counters
   call such a record "parked".
 - Otherwise the record is admitted.
@@ -39,7 +39,8 @@ from quorate.cluster.values.formats.envelope import keys_or_zeros, retried_keys_
 from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
-from quorate.consensus import Claim
+from quorate.consensus import Claim, ClaimKind
+from quorate.consensus.ledger.claim import decide_claim
 
 
 class Delivery:
@@ -177,7 +178,12 @@ class Delivery:
         """
         origin, keys = records.origin, keys_or_zeros(records.keys)
         claims = {claim.key: claim for claim in self._ledger.claims_among(keys)}
-        executed = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
+        finished = self._ledger.executed(keys)  # read last, because a claim disappears when its key is executed
+        if claims:
+            finished = [
+                is_executed or (key in claims and _is_stale(value, claims[key]))
+                for key, value, is_executed in zip(keys, records.values, finished, strict=True)
+            ]
         # Hold the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
         to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
         # Hold the tasks that are out on loan. When lending, also hold those that are in flight here.
@@ -186,13 +192,13 @@ class Delivery:
         # Hold the sweep's copy of a record while the original is still in flight or on loan.
         if self._sweep.copied_busy:
             to_hold.update(filter(self._lender.is_busy, self._sweep.copied_busy.intersection(keys)))
-        if to_hold or any(executed):
-            rows = list(zip(keys, records.offsets, executed, strict=True))
-            self.settle(origin, [offset for _, offset, is_executed in rows if is_executed], is_finished=True)
+        if to_hold or any(finished):
+            rows = list(zip(keys, records.offsets, finished, strict=True))
+            self.settle(origin, [offset for _, offset, is_finished in rows if is_finished], is_finished=True)
             self._hold(
-                origin, [(key, offset) for key, offset, is_executed in rows if key in to_hold and not is_executed]
+                origin, [(key, offset) for key, offset, is_finished in rows if key in to_hold and not is_finished]
             )
-            positions = [at for at, (key, _, is_executed) in enumerate(rows) if not is_executed and key not in to_hold]
+            positions = [at for at, (key, _, is_finished) in enumerate(rows) if not is_finished and key not in to_hold]
             records, keys = records.only(positions), [keys[at] for at in positions]
         return records, keys, claims
 
@@ -232,3 +238,9 @@ class Delivery:
         if self._node.permits:
             self._limiting.claimed.remove(origin, offsets)
             self._node.permits.settled(origin, offsets)
+
+
+def _is_stale(value: bytes, claim: Claim) -> bool:
+    """Return whether the ledger would refuse a record as stale. That is final, so a lagging replica can decide it."""
+    envelope = envelope_or_none(value)
+    return envelope is not None and decide_claim(claim, envelope.after, session_open=True) is ClaimKind.STALE

@@ -15,6 +15,7 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Progress, Reread, Scanned
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
+from quorate.consensus import Claim, ClaimState
 from tests.dispatch.kafka import TOPIC, Partition
 from tests.dispatch.one_node import PARTITION, OneNode, only
 
@@ -176,3 +177,14 @@ def test_a_checkpoint_is_written_only_behind_an_old_task_and_only_after_a_change
     assert [list(queue.offsets) for queue in progress.checkpoint.queues] == [[0, 2]]
     node.queues.complete(delivered.records.origin, [0])
     assert only(Progress, node.run(0.3))[0].offset == 2
+
+
+@pytest.mark.parametrize(("state", "delivered"), [(ClaimState.ENDED, [2]), (ClaimState.RELEASED, [1, 2])])
+def test_the_records_of_earlier_attempts_are_completed_without_a_claim(state: ClaimState, delivered: list[int]) -> None:
+    node = OneNode()
+    claim = Claim(key=1, after=1, attempt=2, session=2, state=state, disturbed=False)
+    node.ledger.machine.claims._rows.change([claim.change()])
+    attempts = (Envelope(handler="a", arguments=b"", after=after) for after in range(3))
+    node.append([(encode_key(1), header_of(A) + encode_envelope(each)) for each in attempts])
+    assert [offset for each in only(Deliver, node.dispatch(3)) for offset in each.records.offsets] == delivered
+    assert only(Progress, node.run(1))[-1].offset == delivered[0]
