@@ -189,11 +189,15 @@ class CapacityView:
         """Withdraw tasks from queues that have had more tasks than room for `SURPLUS_S`. The oldest tasks stay.
 
         Two types of queue keep all their tasks: those that are waiting for a batch to fill, and those of the handlers
-        named in `checks`.
+        named in `checks`, unless their workers cannot start.
         """
         # Rebuild this mapping on each call, so that a queue without a surplus loses its entry.
         previous_since_s, self._surplus_since_s = self._surplus_since_s, {}
-        queues = [queue for queue in self._backlog.waiting() if queue.handler not in checks and not queue.is_gathering]
+        queues = [
+            queue
+            for queue in self._backlog.waiting()
+            if not queue.is_gathering and (queue.handler not in checks or self._lacks_workers(queue))
+        ]
         if not queues:
             return []
         # Admit the queued tasks again, as if the queues were empty. Those that do not fit are the surplus.
@@ -219,6 +223,11 @@ class CapacityView:
             if now - max(surplus_since_s, head_queued_at_s) >= SURPLUS_S:
                 surplus += self._backlog.trim(queue, room, now)
         return surplus
+
+    def _lacks_workers(self, queue: HandlerQueue) -> bool:
+        """Return whether the queue's workers have failed to start so often that none is expected soon."""
+        _, pool = self._backlog.locate(queue.handler, queue.kind)
+        return pool is not None and pool.failed_starts >= FAILED_STARTS_MAX and not _pool_state(pool).slots
 
     def _empty_queues_snapshot(self) -> Snapshot:
         """Return a snapshot without the queued tasks, for deciding how many of them may stay.

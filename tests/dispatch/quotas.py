@@ -159,6 +159,14 @@ def troubled(action: str) -> Scenario:
     return Scenario(seed=1, submits=submits, changes=[Change(0.6, action)], nodes=1)
 
 
+def failing_checks(nodes: int) -> Scenario:
+    """Return payments that fail once, on a node where their own workers survive but those for checks cannot start."""
+    submits = [Submit(ONCE, 0.3, run_s=1.0, failures=1), Submit(ONCE, 0.3, run_s=0.5, failures=1), Submit(ONCE, 3.0)]
+    handlers = {ONCE: {"has_own_workers": True, "max_running": 2}}
+    changes = [Change(0.6, "break_workers")]
+    return Scenario(seed=1, submits=submits, changes=changes, handlers=handlers, nodes=nodes, partitions=1, returns=0.0)
+
+
 def paced(seed: int) -> Scenario:
     """Return tasks that wait for `max_rate` on a node whose workers are idle."""
     return Scenario(seed=seed, submits=[Submit(PLAIN)] * 40, handlers={PLAIN: {"max_rate": 5.0}}, nodes=1, returns=0.0)

@@ -112,7 +112,7 @@ def test_a_paused_limit_holds_back_its_tasks_and_no_others() -> None:
     [
         (quotas.abandoned_reservation("purge_tenant"), "NAMED_LIMIT"),
         (quotas.troubled("fill_memory"), "MEMORY"),
-        (options.any_scenario(1890), "FAILING_WORKERS"),  # only the workers for a handler's checks fail
+        (quotas.failing_checks(nodes=1), "FAILING_WORKERS"),
         (quotas.paced(1), "RATE_LIMIT"),
         (quotas.settling(1), "CHECK"),
         (quotas.crowded(0, 2000), "TENANT_NAMED_LIMIT"),
@@ -123,6 +123,11 @@ def test_a_task_waits_only_for_a_true_reason(history: scenario.Scenario, cause: 
     result = play(history)
     assert result.clean, result.why
     assert result.checks[f"reason {cause}"]
+
+
+def test_a_task_whose_check_cannot_start_moves_to_another_node() -> None:
+    result = play(replace(quotas.failing_checks(nodes=2), called_by_s=5.0))
+    assert result.clean, result.why
 
 
 def test_fifty_nodes_share_the_work_of_six_partitions() -> None:

@@ -75,7 +75,7 @@ class DoubtAnswered:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CheckAnswered:
-    """The answer to `Check`. It is UNKNOWN if the check timed out, raised an exception or could not be run."""
+    """The answer to `Check`. It is UNKNOWN if the check timed out, raised an exception or is not loaded."""
 
     key: int
     answer: Answer

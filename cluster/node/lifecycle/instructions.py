@@ -65,8 +65,9 @@ class Run:
 class Check:
     """Run the checks of these tasks in a worker, with a timeout, and answer with `CheckAnswered`.
 
-    If a check fails in any way, its answer is "unknown". `Task.attempt` is the number of the attempt that has just been
-    claimed, and the check asks about the attempts before it.
+    If a check fails in any way, its answer is "unknown". If the executor returns it unstarted, `RunsEnded` reports that
+    instead. `Task.attempt` is the number of the attempt that has just been claimed, and the check asks about the
+    attempts before it.
 
     `Task.seq` is the claimed key, and `Task.key` is the key that the check asks about. They differ if an operator has
     retried a dead-lettered task under a new key, because the check must then ask about the original task.

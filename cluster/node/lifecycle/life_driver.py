@@ -154,7 +154,10 @@ class LifeDriver:
         endings: list[RunEnd] = []
         done = Status.DONE
         for outcome in outcomes:
-            if outcome.checked is not None:
+            if outcome.checked is not None and outcome.status is Status.RETURNED:
+                self._release_slots([outcome.seq])
+                endings.append(RunEnd(outcome.seq, Ending.RETURNED))
+            elif outcome.checked is not None:
                 self._checked(outcome.seq, *outcome.checked, now)
             elif outcome.status is not done:
                 if (record := self.life.record(outcome.key)) is not None:

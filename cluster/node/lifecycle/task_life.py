@@ -101,6 +101,7 @@ class TaskLife:
             },
             RunsEnded: {
                 State.RUNNING: rules.ended,
+                State.CHECKING: rules.ended,  # the executor has returned the check, which another node may run
                 State.AWAITING_PERMIT: rules.ended,
                 State.RUNNING_UNCLAIMED: rules.ended_without_claim,
                 State.CLAIMING_RUN: self._ended_before_claim,

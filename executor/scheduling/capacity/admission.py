@@ -24,7 +24,7 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from operator import attrgetter
 
-from quorate.executor.handlers.guarantee import checked_handler
+from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
 from quorate.executor.scheduling.capacity.snapshot import SLOT, HandlerKind, PoolState, Profile, Snapshot, short_load
 from quorate.executor.values.stats import Obstacle, ObstacleKind
@@ -61,6 +61,7 @@ class Capacity:
         "_added_loads",
         "_batched_tasks",
         "_find_profile",
+        "_has_failing_pools",
         "_pending_shared_long",
         "_pools",
         "_profiles",
@@ -79,6 +80,7 @@ class Capacity:
     ) -> None:
         self._snapshot = snapshot
         self._find_profile = find  # returns the `Profile` of a handler and kind
+        self._has_failing_pools = any(state.failure for state in snapshot.pools.values())
         self._total_room = total  # how many more tasks the executor accepts, of all handlers together
         # `(handler_kind, count)` for tasks that have not started. `_update_counts` moves them into the fields below.
         self._uncounted = [*snapshot.queued, *offered]
@@ -99,11 +101,14 @@ class Capacity:
 
         Returns:
             The number of tasks. It is 0 if their slots are busy with long tasks, a concurrency or rate limit is
-            reached, the handler or its lane is paused, the handler is not loaded or has no workers, or memory is short.
+            reached, the handler or its lane is paused, the handler is not loaded, the handler or its check has no
+            workers, or memory is short.
         """
         profile = self._profile(handler, kind)
         # A handler and kind is `isolated` while one of its queued tasks must run alone in a process.
         if profile.blocker or not self._snapshot.is_accepting or profile.handler_kind in self._snapshot.isolated:
+            return 0
+        if self._has_failing_pools and (checks := self._check_pool(handler, kind)).failure and not checks.slots:
             return 0
         slot_room = self._slot_room(profile, profile.handler_kind)
         room = self._within_limits(profile, _task_load(profile), slot_room)
@@ -131,9 +136,7 @@ class Capacity:
             return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
         if self.room(handler, kind) > 0:
             return None
-        # A caller reserves room for the tasks whose checks are queued. It stays taken while the checks cannot run.
-        checks = (self._profile(*queued) for queued, _ in snapshot.queued if checked_handler(queued[0]) == handler)
-        if failure := next(filter(None, (self._pool(check).state.failure for check in checks)), ""):
+        if failure := self._check_pool(handler, kind).failure:
             return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
         reached = [limit for key, limit in profile.limits if self._free_load(key, limit) <= 0]
         if reached:
@@ -232,6 +235,10 @@ class Capacity:
         if profile is None:
             profile = self._profiles[handler, kind] = self._find_profile(handler, kind)
         return profile
+
+    def _check_pool(self, handler: str, kind: str) -> PoolState:
+        """Return the state of the pool that runs a handler's checks, or `UNUSED_POOL` if it has no check."""
+        return self._snapshot.pools.get(self._profile(check_name(handler), kind).pool, UNUSED_POOL)
 
     def _pool(self, profile: Profile) -> _PoolUse:
         pool = self._pools.get(profile.pool)

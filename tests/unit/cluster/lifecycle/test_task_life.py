@@ -159,6 +159,13 @@ def test_a_task_that_may_have_run_is_checked_and_marked_if_done(kind: ClaimKind,
     assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE)) == execute(attempt=2)
 
 
+def test_a_task_whose_check_is_returned_unstarted_releases_its_claim() -> None:
+    flow = Flow(record())
+    assert flow.handle(claimed(ClaimKind.RECOVER, 2)) == [Check(tasks=[task(2)])]
+    flow.handle(RunsEnded(endings=[RunEnd(1, Ending.RETURNED)]))
+    assert flow.core.state(1) is State.RELEASING
+
+
 def test_after_a_lost_ledger_old_keys_are_checked_first_and_new_ones_are_not() -> None:
     flow = Flow()
     flow.core.lose_ledger(2)
