@@ -318,6 +318,11 @@ class Executor:
         """
         return self._intake.capacity(self._owner.scheduler.view.profile)
 
+    @property
+    def waiting_tasks(self) -> tuple[int, ...]:
+        """The `seq` of each running task that waits for other tasks with a blocking `Client`."""
+        return tuple(self._owner.scheduler.waiting_tasks.values())  # the copy is atomic
+
     def expect(self, waiting: Mapping[tuple[str, str], int]) -> None:
         """Report how many tasks wait outside the executor, so that its pools can grow to meet the demand.
 

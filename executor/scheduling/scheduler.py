@@ -98,6 +98,7 @@ class Scheduler:
         self._program_watch = ProgramWatch(self.backlog, self._upkeep.pressure, self._log, cores=cores)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
         self._last_runner_id = 0
+        self.waiting_tasks: dict[tuple[int, int], int] = {}  # by runner and number, the `seq` of those in `set_waiting`
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._needs_staffing = True  # whether runners may have to be started or resized (`_staff_pools`)
         self._is_stopping = False
@@ -372,6 +373,9 @@ class Scheduler:
         if runner in self._runners:
             pool, record = self._runners[runner]
             batch = record.find(number)
+            self.waiting_tasks.pop((runner, number), None)
+            if waits and batch is not None and (task := batch.tasks[number - batch.first]) is not None:
+                self.waiting_tasks[runner, number] = task.seq
             if batch is not None and pool.lend(batch, waits=waits):
                 self.backlog.update_loads(pool, batch)
                 self._needs_staffing = True
@@ -411,6 +415,9 @@ class Scheduler:
         if now - self._refreshed_s < REFRESH_S:
             return
         self._refreshed_s = now
+        for runner, number in list(self.waiting_tasks):  # a task can be killed during its wait
+            if runner not in self._runners or self._runners[runner][1].find(number) is None:
+                del self.waiting_tasks[runner, number]
         if self.backlog.outages:
             self.backlog.apply_outages(now)
         self._apply_label_changes(self.labels.tick(now), now)

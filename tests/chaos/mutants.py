@@ -159,6 +159,16 @@ MUTANTS: dict[str, Mutant] = {
             ),
         )
     ),
+    "A dependent does not wait": Mutant(
+        (
+            Edit(
+                "cluster/node/dependencies/verdict.py", "if unfinished := keys - ledger.executed_in(keys):", "if False:"
+            ),
+        )
+    ),
+    "The on_dead task is not stored": Mutant(
+        (Edit("cluster/node/lifecycle/life_driver.py", "is not None and declared.on_dead:", "is None:"),)
+    ),
     "A delay ends one second early": Mutant(
         (
             Edit(

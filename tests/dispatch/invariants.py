@@ -28,6 +28,7 @@ from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
 from quorate.executor import Guarantee, Task
+from tests.dispatch.dependencies import DependencyChecker
 from tests.dispatch.limits import PURGED_TENANT, LimitChecker
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, POISON, PURGED, RENAMED, TENANT_LIMIT
 from tests.dispatch.successes import SuccessChecker
@@ -76,7 +77,7 @@ class Invariants:
         self.acknowledged: dict[int, float] = {}
         self.checks: Counter[str] = Counter()
         self.limits = LimitChecker(world)
-        self.successes = SuccessChecker(world)
+        self.successes, self.dependencies = SuccessChecker(world), DependencyChecker(world)
         self.has_faults = not world.scenario.is_connected
 
     def must_fail(self, key: int) -> bool:
@@ -139,6 +140,8 @@ class Invariants:
             raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
         for task in tasks:
             self._check_claim(task)
+            if fault := self.dependencies.fault_at_start(task.key, task.after):
+                raise Violation(fault)
             self.successes.started(task.key)
             self.runs.append(Run(task.key, node, task.lease))
             self._world.debouncing.started(task.key, node.flow.envelope(task.key))
@@ -283,6 +286,8 @@ class Invariants:
         return key in self._world.ledger.machine.executed
 
     def check_outcomes(self) -> None:
+        if fault := self.dependencies.fault_at_end():
+            raise Violation(fault)
         for key, submit in self._world.submits.items():
             outcome = self._world.ledger.machine.executed.outcome(key)
             if outcome not in self._allowed_outcomes(key) or (
@@ -308,6 +313,7 @@ class Invariants:
         allowed: set[Outcome | None] = {
             {PURGED: Outcome.CANCELLED, POISON: Outcome.DEAD}.get(submit.handler, Outcome.DONE)
         }
+        allowed |= self.dependencies.outcomes_without_a_run(key)
         retry = world.handlers.get(submit.handler, world.handlers[PLAIN]).retry
         is_at_most_once = self.guarantee(key) is Guarantee.AT_MOST_ONCE
         attempts = 1 if retry is None or is_at_most_once else min(3, retry.max_attempts)  # three for worker crashes

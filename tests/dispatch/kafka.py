@@ -113,7 +113,9 @@ class Kafka:
         elif topic == TOPIC:
             partition, after = self.partitions[self.number_of(key) if number is None else number], 0
             with suppress(RecordError):
-                envelope = decode_envelope(decode_logged(topic, value)[1])
+                queue, body = decode_logged(topic, value)
+                envelope = decode_envelope(body)
+                self._world.invariants.dependencies.stored(decode_key(key), queue, envelope)
                 self._world.invariants.stored(decode_key(key), envelope)
                 after = envelope.after
             name, offset = (int(key.hex(), 16), after), len(partition.records)

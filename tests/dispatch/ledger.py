@@ -103,6 +103,7 @@ class Replica(KeyReads):
         self._answers: dict[int, Callable[[], None]] = {}
         self._arrival_s: dict[str, float] = {}
         self._applied, self._is_following = 0, False
+        self.on_change: Callable[[], None] = lambda: None
         self._apply()
         world.after(RENEW_S, self._renew, node)
 
@@ -140,6 +141,9 @@ class Replica(KeyReads):
         future = Future[Any]()
         future.set_result(self._lost_answers[int(call_id)])
         return future
+
+    def reserve_future(self, count: int) -> Future[Any]:
+        return self.propose(operations.reserve(count))
 
     def bind_future(self, value: str, key: int, until_ms: int) -> Future[Any]:
         return self.propose(operations.bind(value, key, until_ms))
@@ -225,3 +229,4 @@ class Replica(KeyReads):
             self._applied += 1
             if self._applied in self._answers:
                 self._answers.pop(self._applied)()
+        self.on_change()

@@ -89,6 +89,8 @@ class Node:
         self.flow._queues._index.cache_bytes = world.scenario.cache_bytes
         self.life, self._deliveries = self.flow._tasks.life, Deliveries(world.ledger.machine)
         self.life.handle = self._handle
+        self.keys.on_change = self.flow.ledger_changed
+        self.flow.follow_dead_letters(world.operator.is_discarded)
         self.keys.table.on_change = self.keep_soon
         world.after(0.0, self._chores, self)
         self._turn_in(0.0)
@@ -121,6 +123,7 @@ class Node:
             "cache": index.cached_bytes,
             "held": len(queues._held) or queues._held.counts,
             "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._counts_by_order,
+            "dependents": len(queues._dependents) or queues._dependents.cached_bytes or index.gated or index.unread,
             "lent": lender.keys or lender._loans or any(lender._groups.values()),
             "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered() or borrower._kept,
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,

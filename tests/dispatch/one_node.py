@@ -72,8 +72,8 @@ class Reads(KeyReads):
         self.machine = LedgerMachine()
         self._raft = SimpleNamespace(ledger=self.machine)  # type: ignore[assignment]
 
-    def mark(self, *keys: int) -> None:
-        self.machine.executed.mark(from_keys(keys), Outcome.DONE)
+    def mark(self, *keys: int, outcome: Outcome = Outcome.DONE) -> None:
+        self.machine.executed.mark(from_keys(keys), outcome)
 
 
 @dataclass
@@ -97,6 +97,7 @@ class State:
     absent: set[str] = field(default_factory=set)
     are_limits_known: bool = True
     settles_s: float = 0.0
+    parents: dict[int, QueueId] = field(default_factory=dict)
 
     def knows_limits(self, handler: str) -> bool:
         return self.are_limits_known
@@ -115,6 +116,12 @@ class State:
 
     def checked_queues(self) -> list[QueueId]:
         return []
+
+    def waiting_parents(self) -> dict[int, QueueId]:
+        return self.parents
+
+    def is_discarded(self, key: int) -> bool:
+        return False
 
     def lane(self, queue: QueueId) -> str:
         return "io-short"

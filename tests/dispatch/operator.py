@@ -96,6 +96,10 @@ class Operator:
             if len(submit.retry_of) < RETRIES_MAX and outcome(key) in (Outcome.DEAD, Outcome.ABANDONED)
         ]
 
+    def is_discarded(self, key: int) -> bool:
+        """The operator discards the dead tasks that were retried often enough."""
+        return key in self._world.kafka.dead and len(self._world.submits[key].retry_of) >= RETRIES_MAX
+
     def _retry(self, key: int) -> None:
         world, dead = self._world, decode_dead(self._world.kafka.dead[key][1])
         assert isinstance(dead, DeadRecord)
@@ -103,7 +107,8 @@ class Operator:
         world.invariants.retries(key, waiting=self.to_retry())
         world.trace(f"the operator retries {key} as {new_key}")
         self._retried.add(key)
-        envelope = retry_of_dead(decode_envelope(dead.value), key, world.wall_ms)
+        envelope = world.invariants.dependencies.retry(key, new_key, decode_envelope(dead.value))
+        envelope = retry_of_dead(envelope, key, world.wall_ms)
         failures = max(0, old.failures - world.invariants.own_failures[key])
         submit = world.submits[new_key] = old._replace(
             at_s=world.now, failures=failures, expires_s=0.0, last_step="confirm", retry_of=(key, *old.retry_of)

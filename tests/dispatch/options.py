@@ -13,6 +13,7 @@ from typing import Any
 from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
+from tests.dispatch.dependencies import with_dependencies
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
 from tests.dispatch.quotas import crowded, quotas
 from tests.dispatch.scenario import (
@@ -76,9 +77,10 @@ TASK_OPTIONS: dict[str, Draw] = {
 }
 ACTIONS = ("cancel", "kill", "limit", "crash_worker", "outage", "raise_limit", "pause_tenant", "purge_tenant")
 ACTIONS += ("step_clock", "pause_limit", "break_workers", "fill_memory")
-# The task options that `Submit` has under another name, or that `scenario.draw` already varies.
+# The options that `Submit` has under another name, or that another function varies.
 ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "unique": "records"}
 ALSO_DRAWN |= dict.fromkeys(("debounce_key", "max_delay_s"), "Scenario.edits")
+ALSO_DRAWN |= dict.fromkeys(("after", "run_if", "on_dead"), "with_dependencies")
 NOT_SIMULATED = {
     **dict.fromkeys(("name", "version", "module"), "it only describes the handler"),
     "parameters": "tests/integration/dispatch covers nodes whose versions of a handler differ",
@@ -244,7 +246,11 @@ def any_scenario(seed: int) -> Scenario:
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
     shapes += recovering, ambushed, bystander, sharing, quotas, crowded
     shape = shapes[seed % len(shapes)]
-    return shape(seed) if shape in (poisoned, recovering, bystander, crowded) else with_edits(shape(seed))
+    return (
+        shape(seed)
+        if shape in (poisoned, recovering, bystander, crowded)
+        else with_dependencies(with_edits(shape(seed)))
+    )
 
 
 def _handler_options(chance: random.Random, handler: str, without: Collection[str] = ()) -> dict[str, Any]:

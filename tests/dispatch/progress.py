@@ -128,7 +128,7 @@ class Progress:
             return True
         if task.expires_s and world.now > task.at_s + task.delay_s + task.expires_s:
             return True
-        if self._waits_for_another_retry(key, task):
+        if self._waits_for_another_retry(key, task) or world.invariants.dependencies.is_held(task):
             return True
         return self._is_settling(key, task) or (bool(task.order) and self._has_predecessor(key, task))
 
@@ -225,6 +225,8 @@ class Progress:
                 return declared.batch is not None and any(world.invariants.failures.values())
             case Cause.ORDER:
                 return any(task.order for task in queued.values() if task.handler == handler)
+            case Cause.AFTER:  # like a purged task, a cancelled one is counted until the sweep has read it
+                return any(task.after and world.invariants.dependencies.is_held(task) for task in tasks)
             case Cause.CHECK:
                 claims = (
                     world.ledger.machine.claims.get(key) for key, task in queued.items() if task.handler == handler

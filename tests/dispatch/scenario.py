@@ -57,6 +57,8 @@ class Submit(NamedTuple):
     when_due: str = "run"
     expires_s: float = 0.0
     cost: int = 1
+    after: tuple[int, ...] = ()
+    run_if: str = "succeeded"
 
 
 class Edit(NamedTuple):

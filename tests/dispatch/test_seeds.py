@@ -11,7 +11,16 @@ import pytest
 from quorate.cluster.values.task import TASK_OPTIONS
 from quorate.consensus import ClaimKind, ExecuteAnswer
 from quorate.executor import Handler
-from tests.dispatch import clock_steps, debouncing_scenarios, limit_pausing, limits, options, quotas, scenario
+from tests.dispatch import (
+    clock_steps,
+    debouncing_scenarios,
+    dependencies,
+    limit_pausing,
+    limits,
+    options,
+    quotas,
+    scenario,
+)
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
@@ -24,6 +33,7 @@ CASES = (
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
     *(f"reason {name}" for name in ("HANDLER_PAUSED", "NAMED_LIMIT", "TENANT_NAMED_LIMIT", "CHECK", "BUSY", "ORDER")),
     *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause", "gathered"),
+    *("dependent started", "hook started", "reason AFTER"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )
@@ -40,7 +50,7 @@ def test_random_scenarios_keep_the_invariants_and_meet_every_case() -> None:
 
 def test_the_generator_has_every_handler_option_and_task_option() -> None:
     declared, submitted = ({each.name for each in found} for found in (fields(Handler), TASK_OPTIONS))
-    assert declared - options.NOT_SIMULATED.keys() == options.HANDLER_OPTIONS.keys()
+    assert declared - options.NOT_SIMULATED.keys() - options.ALSO_DRAWN.keys() == options.HANDLER_OPTIONS.keys()
     assert submitted - options.NOT_SIMULATED.keys() <= {*options.TASK_OPTIONS, *options.ALSO_DRAWN}
 
 
@@ -100,6 +110,18 @@ def test_a_limit_is_used_fully_and_starves_no_task(draw: Callable[[int], scenari
 def test_a_wrong_clock_neither_refills_nor_blocks_a_rate(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
     result = play(draw(seed))
     assert result.clean, result.why
+
+
+def test_retrying_a_dead_part_and_its_dependents_completes_the_job() -> None:
+    results = [play(dependencies.fan_in(seed)) for seed in range(6)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+    assert any(result.checks["dependency replaced"] and result.checks["hook started"] for result in results)
+
+
+@pytest.mark.parametrize("failures", [1, 2])
+def test_a_dead_task_has_one_hook_whenever_its_node_crashes(failures: int) -> None:
+    results = [play(dependencies.dying(step, failures)) for step in range(play(dependencies.dying(0)).steps + 1)]
+    assert {step: result.why for step, result in enumerate(results) if not result.clean} == {}
 
 
 def test_a_paused_limit_holds_back_its_tasks_and_no_others() -> None:

@@ -13,9 +13,11 @@ from typing import Protocol
 from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.ordering import order_upkeep, task_order
+from quorate.cluster.values.dependencies import Dependencies
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import (
     COST,
+    DEPENDENCIES,
     EXPIRES,
     GUARANTEE,
     ORDER,
@@ -27,6 +29,7 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import DUE
+from quorate.executor.internal_api import pack_keys
 from tests.dispatch.changes import Changes
 from tests.dispatch.debouncing import Debouncing
 from tests.dispatch.invariants import Invariants, Violation
@@ -209,6 +212,7 @@ class World:
         tenant = submit.delay_s and submit.tenant
         given = {ORDER: submit.order, GUARANTEE: submit.guarantee, EXPIRES: expires_ms, TENANT: tenant}
         given[COST] = submit.cost * (submit.cost > 1)
+        given[DEPENDENCIES] = submit.after and Dependencies(pack_keys(submit.after), submit.run_if)
         options = {name: value for name, value in given.items() if value}
         handler, raw_key = PLAIN if submit.handler == GARBAGE else submit.handler, encode_key(key)
         envelope = Envelope(
@@ -226,6 +230,7 @@ class World:
             tenant=submit.tenant,
             expires=bool(expires_ms),
             ordered=bool(submit.order),
+            dependent=bool(submit.after),
         )
         value = header_of(queue) + encode_envelope(envelope)
         if submit.handler == GARBAGE:  # a damaged header, envelope or key

@@ -1,4 +1,4 @@
-"""Checks that a parent task has the same subtasks (*parts*), however often it is started."""
+"""Checks that a parent task has the same subtasks (*parts*) however often it is started, and what runs after them."""
 
 from __future__ import annotations
 
@@ -30,4 +30,23 @@ def find_wrong_parts(history: History) -> list[Violation]:
         )
         for number, keys in parts.items()
         if len(keys) > len(PARTS)
+    ]
+
+
+def find_wrong_dependents(history: History) -> list[Violation]:
+    """Find summaries that ran before all parts had taken effect, and parents with more than one summary or hook.
+
+    A parent finishes only after both have taken effect, so `find_lost` reports the lack of either.
+    """
+    keys: dict[tuple[TaskType, int], set[int]] = defaultdict(set)
+    violations: list[Violation] = []
+    for effect in sorted(history.effects, key=lambda effect: effect.at_s):
+        keys[effect.task_type, effect.number].add(effect.key)
+        if effect.task_type is TaskType.SUMMARY and (count := len(keys[TaskType.PART, effect.number])) < len(PARTS):
+            message = f"task {effect.key} ran after only {count} of its {len(PARTS)} dependencies"
+            violations.append(Violation(message=message, keys=(effect.key,)))
+    return violations + [
+        Violation(message=f"submit {number} led to {len(found)} {task_type.value} tasks", keys=tuple(sorted(found)))
+        for (task_type, number), found in keys.items()
+        if task_type in (TaskType.SUMMARY, TaskType.HOOK) and len(found) > 1
     ]

@@ -31,6 +31,8 @@ class TaskType(enum.Enum):
     UNIQUE = "unique"  # submitted with an idempotency key
     FAN_OUT = "fan-out"  # submits its parts with `unique_scope`, and waits for them
     PART = "part"  # submitted by a FAN_OUT task, whose number its effect has
+    SUMMARY = "summary"  # submitted in the same way, to run after all parts
+    HOOK = "hook"  # the `on_dead` task of a further subtask, which fails permanently
     DELAYED = "delayed"
     CANCELLED = "cancelled"  # delayed, and cancelled as soon as it is accepted
     LIMITED = "limited"  # under a cluster-wide concurrency limit

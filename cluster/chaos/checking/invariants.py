@@ -60,6 +60,10 @@ INVARIANTS: dict[str, Invariant] = {
     "a repeated fan-out has the same parts": Invariant(
         "All attempts of a parent task get the same subtasks", fan_outs.find_wrong_parts
     ),
+    "dependents run once, after their dependencies": Invariant(
+        "A task with `after` waits for its dependencies, and a dead task has one `on_dead` task",
+        fan_outs.find_wrong_dependents,
+    ),
     "delayed tasks are never early": Invariant("Delayed tasks never run early", checkers.find_early_runs),
     "what is cancelled does not run": Invariant(
         "A task that is cancelled before it starts never runs", checkers.find_cancelled_runs

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from dataclasses import dataclass
 from functools import cache
+from pathlib import Path
+from typing import Any
 
 from quorate.cluster.chaos.checking.fan_outs import PARTS
 from quorate.cluster.chaos.checking.history import TaskType
@@ -13,6 +16,7 @@ from quorate.cluster.client.client import Client
 from quorate.executor import Context, handler
 
 TIMEOUT_S = 5.0  # after this, the parent fails and is retried, perhaps on a node that is not cut off
+POLL_S = 0.25
 
 
 @dataclass(frozen=True)
@@ -30,13 +34,18 @@ def _client() -> Client:
 
 @handler(lane="io-long", guarantee="at-least-once", retry=RETRY)
 def chaos_fan_out(effects: str, number: int, work_s: float, is_failing: bool, context: Context) -> None:
-    """Submit the parts, wait for them, and record an effect. A failing first attempt submits only some parts."""
+    """Submit the subtasks, wait for them, and record an effect. A failing first attempt submits only some parts."""
     calls = [(effects, number, work_s, Part(index)) for index in PARTS]
-    submitter = _client().options(unique_scope=f"chaos:{context.key}")
+    scope = f"chaos:{context.key}"
+    submitter = _client().options(unique_scope=scope)
     if is_failing and context.attempt == 1:
         submitter.submit_many(chaos_part, calls[:3])
         raise ConnectionError("the first attempt fails on purpose")
-    submitter.submit_many(chaos_part, calls).wait(TIMEOUT_S)
+    doomed = submitter.submit(chaos_doomed, effects, number)
+    parts = submitter.submit_many(chaos_part, calls)
+    summary = _client().options(unique_scope=scope, after=parts).submit(chaos_summary, effects, number)
+    _client().wait([doomed.key, summary.key], TIMEOUT_S)
+    _await_hook(effects, number)
     write_effect(effects, TaskType.FAN_OUT.value, number, context)
 
 
@@ -45,3 +54,28 @@ async def chaos_part(effects: str, number: int, work_s: float, part: Part, conte
     """Record an effect under the parent's number. Part 0 ends immediately, so a later attempt finds it finished."""
     await asyncio.sleep(work_s if part.index else 0.0)
     write_effect(effects, TaskType.PART.value, number, context)
+
+
+@handler(lane="cpu-short", guarantee="at-least-once", retry=RETRY)
+def chaos_summary(effects: str, number: int, context: Context) -> None:
+    write_effect(effects, TaskType.SUMMARY.value, number, context)
+
+
+@handler(lane="cpu-short", guarantee="at-least-once", retry=RETRY)
+def chaos_hook(key: int, args: list[Any], kwargs: dict[str, Any], error: str, context: Context) -> None:
+    effects, number = args
+    write_effect(effects, TaskType.HOOK.value, number, context)
+
+
+@handler(lane="cpu-short", guarantee="at-least-once", retry=None, on_dead=chaos_hook)
+def chaos_doomed(effects: str, number: int) -> None:
+    raise PermissionError("the task fails permanently on purpose")
+
+
+def _await_hook(effects: str, number: int) -> None:
+    """Only the cluster knows the hook's key, so look for its effect."""
+    deadline = time.monotonic() + TIMEOUT_S
+    while f" {number} {TaskType.HOOK.value}\n" not in Path(effects).read_text(encoding="utf-8"):
+        if time.monotonic() > deadline:
+            raise TimeoutError("the on_dead task has not run")
+        time.sleep(POLL_S)

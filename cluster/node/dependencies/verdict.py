@@ -127,16 +127,18 @@ def awaiting_retries(envelope: Envelope, ledger: Outcomes, is_settled: Callable[
         dead = ledger.executed_in(KeySet(key_runs(dependencies.keys)), DEAD)
     except ValueError:
         return envelope
-    retryable = pack_keys(key for key in _latest(dead, ledger) if ledger.outcome(key) in DEAD and not is_settled(key))
+    retryable = pack_keys(_retryable(dead, ledger, is_settled))
     return rewritten(envelope, Replace(dependencies._replace(retryable=retryable)))
 
 
-def _latest(dead: KeySet, ledger: Outcomes) -> Iterator[int]:
-    """Yield the last retry of each task, or the task itself if it has none."""
+def _retryable(dead: KeySet, ledger: Outcomes, is_settled: Callable[[int], bool]) -> Iterator[int]:
+    """Follow each task's retries. Those already retried are included, because another replica may not know that yet."""
     for key in dead:
         while retry := retry_of(key, ledger):
+            yield key
             key = retry
-        yield key
+        if ledger.outcome(key) in DEAD and not is_settled(key):
+            yield key
 
 
 def _failure(key: int, outcome: Outcome, count: int) -> str:

@@ -254,6 +254,9 @@ class NodeState(Protocol):
     def checked_queues(self) -> Iterable[QueueId]:
         """Return the queue of each task that has passed its check, and waits until the executor has room for it."""
 
+    def waiting_parents(self) -> Mapping[int, QueueId]:
+        """Return the queues of the running tasks that wait for other tasks, by key."""
+
     def may_use_permits(self) -> bool:
         """Return False while the cluster has nodes that are too old for the permits table."""
 

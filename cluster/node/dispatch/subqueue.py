@@ -52,7 +52,7 @@ class _Chunk:
 
 @dataclass(slots=True)
 class Gate:
-    """The offsets of the dependents that may not start (`dependencies/dependents.py`).
+    """The offsets of the dependents that may not start (`dependents.py`).
 
     Attributes:
         closed: All of them, including those that were taken to be cancelled, dead-lettered or rewritten.

@@ -24,10 +24,10 @@ from dataclasses import replace
 from functools import partial
 from typing import assert_never
 
-from quorate.cluster.node.dependencies.dependents import Dependents
 from quorate.cluster.node.dispatch import loan_messages as loans
 from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.delivery import Delivery
+from quorate.cluster.node.dispatch.dependents import Dependents
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.held import HeldRecords
 from quorate.cluster.node.dispatch.holds.all_holds import Holds

@@ -131,6 +131,11 @@ class LiveNodeState:
         """Return the queue of each task that has passed its check, and waits until the executor has room for it."""
         return [record.origin.queue for record in filter(None, map(self.in_flight.record, self.checked_at))]
 
+    def waiting_parents(self) -> dict[int, QueueId]:
+        """Return the queues of the running tasks that wait for other tasks, by key."""
+        records = filter(None, map(self.in_flight.record, self._context.executor.waiting_tasks))
+        return {record.task.key: record.origin.queue for record in records}
+
     def may_use_permits(self) -> bool:
         """Return False while the first command for the permits table would shut out an older node."""
         return not self._context.permits.is_unused or self._context.others.are_upgraded

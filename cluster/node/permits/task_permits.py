@@ -86,6 +86,10 @@ class TaskPermits:
         is_unused = not (permit.has_run or permit.is_missing)
         return is_unused and permit.session == self.account.session and task.lease in (0, permit.session)
 
+    def holds(self, key: int, need: Need) -> bool:
+        """Return whether the task holds units of this limit."""
+        return key in self._permits and any(held.subject == need.subject for held in self._permits[key].needs)
+
     def is_look_due(self, now: float) -> bool:
         """Return whether the caller should get the running tasks from the executor, and pass them to `running`."""
         if now < self._next_look_s:

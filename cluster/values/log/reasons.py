@@ -38,6 +38,7 @@ class Cause(enum.Enum):
     TENANT_PAUSED = "paused", "tenant-paused", Reach.TENANT
     TENANT_LIMIT = "tenant-limit", "tenant-limit", Reach.TENANT
     TENANT_NAMED_LIMIT = "named-limit", "named-limit", Reach.TENANT
+    PARENTS = "waiting-parents", "waiting-parents", Reach.NODE
     NAMED_LIMIT = "named-limit", "named-limit", Reach.NODE
     UPGRADE = "upgrade", "upgrade", Reach.NODE
     ORDER = "order-key", "order", Reach.TASK

@@ -20,7 +20,8 @@ class QueueView:
         since_ms: Since when the oldest task has been waiting, in milliseconds since the Unix epoch, or 0.
         reason: Why the waiting tasks do not start, as the nodes have recorded it: `"paused"`, `"no-worker"`,
             `"failing-workers"`, `"memory"`, `"no-quorum"`, `"concurrency-limit"`, `"rate-limit"`, `"tenant-limit"`,
-            `"named-limit"`, `"order-key"`, `"after"`, `"batch"`, `"check"`, `"probation"`, `"outage"`, `"upgrade"` or `"busy"`.
+            `"named-limit"`, `"order-key"`, `"after"`,
+            `"waiting-parents"`, `"batch"`, `"check"`, `"probation"`, `"outage"`, `"upgrade"` or `"busy"`.
             Empty if nothing holds them back.
         detail: The reason as a sentence for people. Its wording may change.
         work_s: The estimated total run time of the running tasks, and of the waiting tasks unless they are paused.

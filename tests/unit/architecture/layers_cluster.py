@@ -10,7 +10,7 @@ LAYERS = (
     ("cluster/node/load/", "cluster/node/retries/"),
     ("cluster/node/members/", "cluster/node/history/"),
     ("cluster/node/limits/", "cluster/node/ordering/"),
-    ("cluster/node/permits/",),
+    ("cluster/node/permits/", "cluster/node/dependencies/"),
     ("cluster/node/handlers/", "cluster/node/lifecycle/", "cluster/node/dispatch/", "cluster/node/submitting/"),
     ("cluster/node/cancels/", "cluster/node/schedules/", "cluster/node/dead_letters/"),
     ("cluster/node/flow/", "cluster/node/results/"),
@@ -58,6 +58,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
 CORES = (
     "cluster/values/",
     "cluster/node/all_tables.py",
+    "cluster/node/dependencies/",
     "cluster/node/dispatch/",
     "cluster/node/permits/",
     *(f"cluster/node/{folder}/{name}.py" for folder, names in NODE_CORES.items() for name in names.split()),

@@ -5,6 +5,7 @@
     filling.py    batches that wait for more tasks
     limiting.py   named limits and per-tenant limits; `claimed_tasks.py` has the tasks that wait for them in flight
     turns.py      order keys and debounce keys
+    parents.py    a tenant's running tasks that wait for other tasks
     workers.py    the executor's slots, limits, memory and failing workers
 
 `all_holds.py` lists them, and `tally.py` collects the reasons for the node's status.

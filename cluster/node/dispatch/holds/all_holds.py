@@ -9,6 +9,7 @@ from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.holds.filling import Filling
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
+from quorate.cluster.node.dispatch.holds.parents import Parents
 from quorate.cluster.node.dispatch.holds.pauses import Pauses
 from quorate.cluster.node.dispatch.holds.tally import Tally, local_reason
 from quorate.cluster.node.dispatch.holds.this_node import Availability, InFlight
@@ -39,7 +40,7 @@ class Holds:
         self.in_flight, self.workers = InFlight(node), Workers(node)
         self.gates: tuple[Hold, ...] = self.pauses, Availability(node)
         self.shared = *self.gates, self.filling, self.limiting
-        local = self.turns, self.in_flight, self.workers
+        local = self.turns, Parents(index, self.limiting, node), self.in_flight, self.workers
         self._all = *self.shared, *local
         self.tally = Tally(index, self.shared, local)
 

@@ -140,6 +140,24 @@ def test_a_parent_must_have_each_of_its_parts_once(part_keys: list[int], message
     assert "".join(violation.message for violation in violations) == message
 
 
+@pytest.mark.parametrize(
+    ("summary_s", "hook_keys", "message"),
+    [
+        (99.0, [67, 67], ""),
+        (0.0, [67], "task 66 ran after only 0 of its 5 dependencies"),
+        (99.0, [67, 68], "submit 60 led to 2 hook tasks"),
+    ],
+)
+def test_a_summary_must_follow_its_parts_and_a_hook_be_one_task(
+    summary_s: float, hook_keys: list[int], message: str
+) -> None:
+    effects = [effect(key, TaskType.PART, number=60) for key in range(61, 66)]
+    effects += [effect(66, TaskType.SUMMARY, summary_s, number=60)]
+    effects += [effect(key, TaskType.HOOK, number=60) for key in hook_keys]
+    violations = check_invariants(replace(GOOD, effects=effects))["dependents run once, after their dependencies"]
+    assert "".join(violation.message for violation in violations) == message
+
+
 def test_a_witness_is_judged_by_the_guarantee_of_the_handler() -> None:
     [lost] = check_invariants(replace(GOOD, user_effect_counts={8: 1}))[USER_HANDLER_INVARIANT]
     assert "task 7 (submit 7) is done, but --witness shows no effect" in lost.message
