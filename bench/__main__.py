@@ -34,6 +34,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "balance": 300,
     "outbox": 300,
     "order_keys": 300,
+    "dependencies": 600,
     "batch_inserts": 600,
     "ledger": 300,
     "failover": 300,

@@ -32,6 +32,7 @@ navigation = {
             "use/retries",
             "use/deduplication",
             "use/ordering",
+            "use/dependencies",
             "use/debouncing",
             "use/named-limits",
             "use/delays-and-schedules",

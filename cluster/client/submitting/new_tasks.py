@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from itertools import islice, tee
-from typing import Any, Protocol, TypeAlias, TypedDict, TypeVar, Unpack, get_overloads
+from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.dependencies import encode_after
@@ -34,16 +34,6 @@ F = TypeVar("F", bound=Callable[..., Any])
 HandlerOrName = str | Callable[..., Any]
 
 
-class HasKey(Protocol):
-    """A task's handle."""
-
-    @property
-    def key(self) -> int: ...
-
-
-After: TypeAlias = int | HasKey | Iterable["After"]
-
-
 class SharedOptions(TypedDict, total=False):
     """The task options that can apply to many tasks at once. `Client.options` documents them."""
 
@@ -60,7 +50,7 @@ class SharedOptions(TypedDict, total=False):
     cost: int
     debounce_key: str
     max_delay_s: float
-    after: After
+    after: object
     run_if: str
 
 

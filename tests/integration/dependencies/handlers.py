@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from quorate import Client, Context, handler
+from quorate import Client, Context, Limit, handler
 
 
 def noted(folder: str | Path) -> list:
@@ -53,3 +53,17 @@ def after_split(count: int, context: Context) -> list[int]:
         scope = f"split:{count}"
         parts = client.submit_many(after_part, [(number,) for number in range(count)], unique_scope=scope)
         return [*parts.keys, client.options(after=parts, unique_scope=scope).submit(after_values).key]
+
+
+SEAT = Limit("after-seat", concurrency=1)
+
+
+@handler(limits=[SEAT])
+def seated_child() -> str:
+    return "done"
+
+
+@handler(limits=[SEAT], retry=None)
+def seated_parent(key: int) -> str:
+    with Client() as client:
+        return client.options(key=key).submit(seated_child).result(3600)

@@ -22,7 +22,7 @@ WITHIN_S = 60.0
 HOUR_S = 3600.0
 
 
-@pytest.fixture(scope="module", params=["memory", "cluster"])
+@pytest.fixture(scope="module", params=["cluster", "memory"])
 def client(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
     if request.param == "memory":
         with in_memory(at_once=True) as replacement:
@@ -200,3 +200,14 @@ def test_a_task_cannot_run_after_itself(client: Client) -> None:
     [key] = client.reserve(1)
     with pytest.raises(Refused, match="after itself"):
         client.options(key=key, after=[key]).submit(after_keys)
+
+
+@pytest.mark.parametrize("client", ["cluster"], indirect=True)
+def test_a_parent_that_holds_the_limit_of_its_subtask_is_named_as_a_deadlock(client: Client) -> None:
+    [child] = client.reserve(1)
+    parent = client.submit(handlers.seated_parent, child)
+    [why] = waiting.until(lambda: [why for why in client.explain(child).whys if why.code == "waiting-parents"])
+    assert f"limit:after-seat is held by task {parent.key} on node" in why.sentence
+    assert "deadlock" in why.sentence
+    parent.cancel(kill=True)
+    assert client.result(child, WITHIN_S) == "done"

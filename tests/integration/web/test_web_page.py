@@ -251,11 +251,15 @@ def test_a_task_is_looked_up_and_cancelled(page: Page, shop: Shop) -> None:
     expect(page.get_by_role("listitem").filter(has_text="succeeded")).to_be_visible()
     expect(page.get_by_text("cat.jpg is 300 wide")).to_be_visible()
     until(lambda: running.status().state is TaskState.RUNNING, "it runs")
-    page.get_by_label("Task key").fill(str(running.key))
+    dependent = shop.client.options(after=running, run_if="finished").submit("resize", "dog.jpg", width=300)
+    page.get_by_label("Task key").fill(str(dependent.key))
     page.keyboard.press("Enter")
+    page.get_by_role("link", name=f"task {running.key}").click()
+    expect(page.get_by_role("heading", name=f"{running.key}: running")).to_be_visible()
     page.get_by_role("button", name="Cancel").click()
     confirm(page, "Cancel task")
     until(lambda: running.status().state is TaskState.CANCELLED, "it is cancelled")
+    assert dependent.result() == "300/dog.jpg"
 
 
 def test_runs_are_found_by_handler_state_and_error(page: Page, shop: Shop) -> None:

@@ -10,6 +10,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     (
         "executor/values/annotations.py",
         "executor/values/histogram.py",
+        "executor/values/key_sequence.py",
         "executor/running/system/loopback.py",
         "executor/values/traces.py",
     ),

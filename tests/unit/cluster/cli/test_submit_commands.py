@@ -21,6 +21,7 @@ from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted, TaskState, TaskStatus
 from quorate.executor import Guarantee, decode_arguments
+from quorate.executor.internal_api import unpack_keys
 
 pytestmark = pytest.mark.unit
 
@@ -331,6 +332,21 @@ def test_a_submit_that_an_earlier_version_started_resumes_despite_an_invalid_opt
     (tmp_path / "tasks.quorate").write_text(json.dumps(head) + '\n{"drawn": 0, "keys": [7, 8]}\n')
     quorate(address, "submit", "--file", str(path))
     assert node.stored[0].key == 7
+
+
+def test_dependencies_reach_the_node_from_flags_and_task_files(node: MemoryNode, address: str, tmp_path: Path) -> None:
+    (path := tmp_path / "tasks").write_text(json.dumps([{"after": ["9", 7, 8], "run_if": "failed"}, {"after": "9"}]))
+    assert quorate(address, "submit", "pay", "--after", "9, 7", "--after", "8", "--run-if", "failed")[0] == 0
+    assert quorate(address, "submit", "pay", "--file", str(path))[0] == 0
+    assert [(unpack_keys(task.after), task.run_if, task.priority) for task in node.stored] == [
+        *[((9, 7, 8), "failed", "normal")] * 2,
+        ((9,), "succeeded", "normal"),
+    ]
+    for wrong in ("", "7,x", "-1"):
+        code, _, error = quorate(address, "submit", "pay", "--after", wrong)
+        assert code != 0
+        assert "expected a task's handle or key" in " ".join(error.split())
+    assert len(node.stored) == 3
 
 
 def test_a_task_file_may_have_nulls_integer_identifiers_and_kwargs(

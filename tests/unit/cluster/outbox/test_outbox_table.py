@@ -37,6 +37,8 @@ GIVEN = {
     "expires_s": 30.0,
     "tenant": "acme",
     "cost": 3,
+    "after": [5, 3],
+    "run_if": "failed",
 }
 
 
