@@ -131,12 +131,12 @@ class CapacityView:
             pool: _pool_state(pool) for pool in backlog.pools.values() if pool.is_wanted or pool.runners
         }
         queued: list[tuple[HandlerKind, int]] = []
-        isolated: list[HandlerKind] = []
+        isolated: dict[HandlerKind, int] = {}
         gathering: dict[HandlerKind, int] = {}
         for queue in backlog.waiting():
             handler_kind = queue.handler, queue.kind
             if queue.alone:  # each of its tasks runs isolated in a process, because it may have crashed a worker
-                isolated.append(handler_kind)
+                isolated[handler_kind] = queue.queued
             elif queue.batching is None:  # an ordinary handler, which takes one task per call
                 queued.append((handler_kind, queue.queued))
             elif queue.is_gathering:  # a batch handler that is waiting for enough tasks to fill a call
@@ -247,7 +247,7 @@ class CapacityView:
         # Assume that at least one token is available, unless the rate is 0.
         rates = self._backlog.rates
         tokens = {name: max(count, int(rates[name] > 0)) for name, count in snapshot.tokens.items()}
-        return snapshot._replace(pools=pools, loads=loads, queued=(), isolated=(), tokens=tokens, gathering={})
+        return snapshot._replace(pools=pools, loads=loads, queued=(), isolated={}, tokens=tokens, gathering={})
 
 
 @lru_cache(1000)

@@ -43,6 +43,9 @@ class Capacity:
     def obstacle(self, handler: str, kind: str) -> Obstacle | None:
         return None if self.free > 0 else Obstacle(ObstacleKind.SLOTS, detail="io-short")
 
+    def isolated(self) -> dict[tuple[str, str], int]:
+        return {}
+
     def reserve(self, handler: str, kind: str, count: int) -> None:
         self.free -= count
 

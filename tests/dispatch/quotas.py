@@ -8,7 +8,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from quorate.executor import Limit
+from quorate.executor import Batch, Limit
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.limit_pausing import ACME
 from tests.dispatch.limits import HELD_TENANT, PURGED_TENANT
@@ -165,6 +165,13 @@ def failing_checks(nodes: int) -> Scenario:
     handlers = {ONCE: {"has_own_workers": True, "max_running": 2}}
     changes = [Change(0.6, "break_workers")]
     return Scenario(seed=1, submits=submits, changes=changes, handlers=handlers, nodes=nodes, partitions=1, returns=0.0)
+
+
+def isolated_retries() -> Scenario:
+    """Return a batch of long tasks whose worker crashes, so that each retry waits in the executor for the others."""
+    submits, handlers = [Submit(PLAIN, 0.3, run_s=7.0)] * 2, {PLAIN: {"batch": Batch(size=2, wait_s=0.05)}}
+    changes = [Change(1.0, "crash_worker")]
+    return Scenario(seed=1, submits=submits, changes=changes, handlers=handlers, nodes=1, partitions=1, returns=0.0)
 
 
 def paced(seed: int) -> Scenario:

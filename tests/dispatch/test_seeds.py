@@ -135,6 +135,7 @@ def test_a_paused_limit_holds_back_its_tasks_and_no_others() -> None:
         (quotas.abandoned_reservation("purge_tenant"), "NAMED_LIMIT"),
         (quotas.troubled("fill_memory"), "MEMORY"),
         (quotas.failing_checks(nodes=1), "FAILING_WORKERS"),
+        (quotas.isolated_retries(), "BUSY"),
         (quotas.paced(1), "RATE_LIMIT"),
         (quotas.settling(1), "CHECK"),
         (quotas.crowded(0, 2000), "TENANT_NAMED_LIMIT"),

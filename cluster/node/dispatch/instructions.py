@@ -173,6 +173,9 @@ class Slots(Protocol):
     def obstacle(self, handler: str, kind: str) -> Obstacle | None:
         """Return why no more tasks could start now, if that is so."""
 
+    def isolated(self) -> Mapping[tuple[str, str], int]:
+        """Return how many tasks wait in the executor to be retried in isolation, by handler and kind."""
+
     def reserve(self, handler: str, kind: str, count: int) -> None:
         """Subtract tasks that are about to start from the free capacity."""
 

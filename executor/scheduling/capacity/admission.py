@@ -20,7 +20,7 @@ tasks with a load of about `SLOT / 6` each.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Mapping
 from dataclasses import dataclass
 from operator import attrgetter
 
@@ -145,6 +145,13 @@ class Capacity:
             return profile.rate
         note = ISOLATED if profile.handler_kind in snapshot.isolated else profile.note
         return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value, note=note)
+
+    def isolated(self) -> Mapping[tuple[str, str], int]:
+        """Return how many offered tasks wait to be retried in isolation, by handler and kind.
+
+        Unlike other tasks that cannot start soon, these stay in the executor.
+        """
+        return dict(self._snapshot.isolated)
 
     def is_full(self, handler: str, kind: str = "") -> bool:
         """Return whether no slot is free for these tasks, whatever their handler's own limits.

@@ -101,8 +101,8 @@ class Snapshot(NamedTuple):
         loads: Total load of the tasks that have been sent to workers. There is a total for each handler name, each
             `HandlerKind` and each `(lane,)`. Each pool also has a total, of its short tasks only.
         queued: Number of queued tasks for each `HandlerKind` that has any.
-        isolated: Each `HandlerKind` that has a queued task which must run alone in a process. No more tasks of these
-            are admitted.
+        isolated: Number of queued tasks that must run alone in a process, for each `HandlerKind` that has any. No more
+            tasks of these are admitted.
         tokens: For handlers with a rate limit, how many tasks may start within `HORIZON_S`.
         is_accepting: False while memory is short or the executor is stopping.
         revision: Changes whenever handlers, labels or limits change.
@@ -113,7 +113,7 @@ class Snapshot(NamedTuple):
     pools: Mapping[Hashable, PoolState] = {}
     loads: Mapping[Hashable, int] = {}
     queued: Sequence[tuple[HandlerKind, int]] = ()
-    isolated: Sequence[HandlerKind] = ()
+    isolated: Mapping[HandlerKind, int] = {}
     tokens: Mapping[str, int] = {}
     is_accepting: bool = False
     revision: int = 0
@@ -130,6 +130,6 @@ class Snapshot(NamedTuple):
             or self.is_accepting != earlier.is_accepting
             or self.pools != earlier.pools
             or self.tokens != earlier.tokens
-            or self.isolated != earlier.isolated
+            or self.isolated.keys() != earlier.isolated.keys()
             or self.gathering != earlier.gathering
         )

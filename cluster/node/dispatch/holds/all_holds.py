@@ -92,7 +92,9 @@ class Holds:
                 queue = subqueue.origin.queue
                 yield Waiting(queue.handler, self.pauses.reason(QueueId(*queue[:2])) or DEPENDENCIES, tasks)
         yield from self._node.waiting_in_flight()
-        for queue, tasks in Counter(self._node.checked_queues()).items():
+        awaiting_workers = Counter(self._node.checked_queues())
+        awaiting_workers.update({QueueId(*name): tasks for name, tasks in self._node.capacity().isolated().items()})
+        for queue, tasks in awaiting_workers.items():
             if (awaited := self.workers.reason(queue)) is not None:
                 yield Waiting(queue.handler, awaited, tasks)
         for queue, tasks in Counter(record.origin.queue for record in self.limiting.claimed).items():
