@@ -414,7 +414,7 @@ class MemoryTasks:
                 delayed = decode_delayed(retry.value)
                 self._record_run(task, RunState.FAILED, instruction.error, again_ms=delayed.due_ms)
                 task.value, task.due_ms = delayed.value, delayed.due_ms
-                heapq.heappush(self._due, (task.due_ms, task.key))
+                self._judge(task)
             case StoreDead():
                 self._dead_letters[task.key] = instruction
                 envelope = decode_envelope(record.value)

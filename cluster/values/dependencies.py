@@ -39,17 +39,19 @@ class Dependencies(NamedTuple):
         keys: The dependencies, in the order of the submit.
         run_if: A `RunIf` value, or `IF_DEAD`.
         retryable: In a retry from the dead-letter queue, the dead tasks whose own retries it waits for.
+        attempt: The attempt that asked to wait for these tasks, or 0 if the submit did.
     """
 
     keys: bytes
     run_if: str = RunIf.SUCCEEDED.value
     retryable: bytes = b""
+    attempt: int = 0
 
 
 def dependencies_of(options: Mapping[str, Any]) -> Dependencies | None:
     match options.get(DEPENDENCIES):
-        case [bytes() as keys, str() as run_if, bytes() as retryable, *_]:
-            return Dependencies(keys, run_if, retryable)
+        case [bytes() as keys, str() as run_if, bytes() as retryable, int() as attempt, *_]:
+            return Dependencies(keys, run_if, retryable, attempt)
     return None
 
 

@@ -265,7 +265,8 @@ class WorkerSession:
         """Remove and return the results for one message. The last of them may take it past `MESSAGE_RESULT_BYTES`."""
         size_bytes = count = 0
         for end in self._unsent_results[:MESSAGE_RESULTS_MAX]:
-            size_bytes += len(end.result) + len(end.zones) + len(end.next_arguments) + RESULT_OVERHEAD_BYTES
+            size_bytes += len(end.result) + len(end.zones) + RESULT_OVERHEAD_BYTES
+            size_bytes += len(end.next_arguments) + len(end.next_after)
             count += 1
             if size_bytes > MESSAGE_RESULT_BYTES:
                 break

@@ -218,7 +218,7 @@ class TasksEnded(_message.Message):
     def __init__(self, serial: _Optional[int] = ..., tasks: _Optional[_Iterable[_Union[TaskEnd, _Mapping]]] = ...) -> None: ...
 
 class TaskEnd(_message.Message):
-    __slots__ = ("number", "status", "result", "error", "traceback", "wall_s", "cpu_s", "output", "error_classes", "retry_after_s", "is_final", "answer", "why", "next_arguments", "zones")
+    __slots__ = ("number", "status", "result", "error", "traceback", "wall_s", "cpu_s", "output", "error_classes", "retry_after_s", "is_final", "answer", "why", "next_arguments", "zones", "next_after")
     class Status(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         DONE: _ClassVar[TaskEnd.Status]
@@ -252,6 +252,7 @@ class TaskEnd(_message.Message):
     WHY_FIELD_NUMBER: _ClassVar[int]
     NEXT_ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     ZONES_FIELD_NUMBER: _ClassVar[int]
+    NEXT_AFTER_FIELD_NUMBER: _ClassVar[int]
     number: int
     status: TaskEnd.Status
     result: bytes
@@ -267,7 +268,8 @@ class TaskEnd(_message.Message):
     why: str
     next_arguments: bytes
     zones: bytes
-    def __init__(self, number: _Optional[int] = ..., status: _Optional[_Union[TaskEnd.Status, str]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., wall_s: _Optional[float] = ..., cpu_s: _Optional[float] = ..., output: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ..., retry_after_s: _Optional[float] = ..., is_final: _Optional[bool] = ..., answer: _Optional[str] = ..., why: _Optional[str] = ..., next_arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ...) -> None: ...
+    next_after: bytes
+    def __init__(self, number: _Optional[int] = ..., status: _Optional[_Union[TaskEnd.Status, str]] = ..., result: _Optional[bytes] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., wall_s: _Optional[float] = ..., cpu_s: _Optional[float] = ..., output: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ..., retry_after_s: _Optional[float] = ..., is_final: _Optional[bool] = ..., answer: _Optional[str] = ..., why: _Optional[str] = ..., next_arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., next_after: _Optional[bytes] = ...) -> None: ...
 
 class TaskProgress(_message.Message):
     __slots__ = ("number", "done", "total", "note")

@@ -207,12 +207,14 @@ class Fault(NamedTuple):
         after_s: The delay in seconds that the handler requested with `RetryLater`, or `None`.
         is_final: Whether the failure is permanent, so that a retry cannot help.
         next_arguments: Encoded arguments for the next attempt, or `None` to keep the current ones.
+        next_after: The keys of tasks that must succeed before the next attempt, encoded by `pack_keys`.
     """
 
     classes: Sequence[str] = ()
     after_s: float | None = None
     is_final: bool = False
     next_arguments: bytes | None = None
+    next_after: bytes = b""
 
 
 class Answer(Enum):

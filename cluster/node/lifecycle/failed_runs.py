@@ -48,6 +48,7 @@ def describe_end(ending: Ending, outcome: Outcome, record: Record, planner: Retr
         decision.reason,
         fault.classes,
         fault.next_arguments,
+        fault.next_after,
     )
 
 
@@ -69,6 +70,7 @@ def retry_record(
         now_ms=now_ms,
         suspicion=instruction.suspicion,
         next_arguments=instruction.next_arguments,
+        next_after=instruction.next_after,
     )
 
 

@@ -126,6 +126,7 @@ class StoreRetry:
         rule: The rule of the handler's retry policy under which the failure is counted.
         suspicion: What the new record says about the node deaths that the task may have caused.
         next_arguments: The arguments of the retry, or None to keep the current ones.
+        next_after: The encoded keys of the tasks that the retry waits for.
     """
 
     key: int
@@ -136,6 +137,7 @@ class StoreRetry:
     rule: str = ""
     suspicion: Suspicion = NO_SUSPICION
     next_arguments: bytes | None = None
+    next_after: bytes = b""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

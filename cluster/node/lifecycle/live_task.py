@@ -111,6 +111,7 @@ class RunEnd(NamedTuple):
         why: The reason why there is no retry, if `error` does not explain it.
         classes: The class names of the raised exception.
         next_arguments: The arguments for the retry, if they replace the task's own.
+        next_after: The encoded keys of the tasks that the retry waits for.
     """
 
     key: int
@@ -121,6 +122,7 @@ class RunEnd(NamedTuple):
     why: str = ""
     classes: Sequence[str] = ()
     next_arguments: bytes | None = None
+    next_after: bytes = b""
 
 
 @dataclass(slots=True, eq=False)

@@ -131,7 +131,12 @@ class RunRules:
             steps.store_dead(task, ended.why or ended.error, error=ended.error, classes=ended.classes)
         else:
             steps.store_retry(
-                task, ended.retry_after_s, ended.error, rule=ended.rule, next_arguments=ended.next_arguments
+                task,
+                ended.retry_after_s,
+                ended.error,
+                rule=ended.rule,
+                next_arguments=ended.next_arguments,
+                next_after=ended.next_after,
             )
 
     def _run_unless_poison(self, task: LiveTask) -> None:

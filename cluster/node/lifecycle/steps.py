@@ -189,6 +189,7 @@ class Steps:
         *,
         rule: str | None,
         next_arguments: bytes | None = None,
+        next_after: bytes = b"",
         suspicion: Suspicion = NO_SUSPICION,
     ) -> None:
         """Write the record of a claimed task's next attempt, which is due in `after_s`.
@@ -206,6 +207,7 @@ class Steps:
                 rule=rule or "",
                 suspicion=suspicion,
                 next_arguments=next_arguments,
+                next_after=next_after,
             )
         )
 

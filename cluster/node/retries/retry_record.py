@@ -19,10 +19,13 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
+from quorate.cluster.values.dependencies import Dependencies
 from quorate.cluster.values.formats.dead_record import Attempt, read_attempts
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import (
     CLAIMED,
+    DEPENDENCIES,
+    EXPIRES,
     FAILURES,
     TENANT,
     Envelope,
@@ -49,6 +52,7 @@ NODE_BYTES_MAX = 100
 REASON_BYTES_MAX = 40_000
 HEADROOM_BYTES = 32_000  # a copy may exceed the size limit of a new task by this much, to make room for these options
 DEFAULT_POLICY = Retry()
+ORDERED_CANNOT_WAIT = "a task with an order_key cannot wait for other tasks, because it would hold back the later ones"
 
 
 class Suspicion(NamedTuple):
@@ -119,6 +123,8 @@ class RetryPlanner:
 
     def decide(self, envelope: Envelope, fault: Fault, error: str) -> RetryDecision:
         """Decide whether a failed task is retried. `error` is the full error text."""
+        if fault.next_after and envelope.order:
+            return RetryDecision(after_s=None, reason=ORDERED_CANNOT_WAIT)
         handler = self._handlers.get(envelope.handler)
         policy = DEFAULT_POLICY if handler is None else handler.retry
         decision = decide(policy, fault, failures_of(envelope), self._random)
@@ -146,12 +152,16 @@ class RetryPlanner:
         error: str,
         now_ms: int,
         next_arguments: bytes | None = None,
+        next_after: bytes = b"",
         suspicion: Suspicion = NO_SUSPICION,
     ) -> NextAttempt:
         """Return the record of the next attempt and its delay tier. `queue` is the task's priority.
 
         Attempt number `attempt` has ended with `error`, and the next one is due in `after_s`. The failure is counted
         under `rule`, or not at all if that is None. `next_arguments`, if given, replace the task's arguments.
+
+        `next_after`, if given, replaces the task's dependencies. The task then no longer expires, because the tasks
+        that it waits for continue its work.
 
         `suspicion` replaces the stored one, so by default an attempt that ends without a node death clears it.
         """
@@ -171,6 +181,9 @@ class RetryPlanner:
             options[FAILURES] = {**failures, rule: failures.get(rule, 0) + 1}
             if rule in FREE_RULES:  # these rules retry without using an attempt
                 options[UNCOUNTED] = uncounted_of(envelope.options) + 1
+        if next_after:
+            options[DEPENDENCIES] = Dependencies(next_after, attempt=attempt)
+            options.pop(EXPIRES, None)
         arguments = envelope.arguments if next_arguments is None else next_arguments
         record = replace(envelope, arguments=arguments, after=attempt, options=options)
         retry_ms = due_ms(now_ms, after_s)

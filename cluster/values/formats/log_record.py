@@ -16,15 +16,9 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import (
-    DEPENDENCIES,
-    EXPIRES,
-    FAILURES,
-    Envelope,
-    decode_envelope,
-    tenant_of,
-)
+from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
 from quorate.cluster.values.log.legacy_topics import read_legacy
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
@@ -64,7 +58,8 @@ def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
         call = call_shape(envelope.arguments)
         if call is not None and sum(len(str(name)) + 1 for name in call.names) > CALL_CHARACTERS_MAX:
             call = None
-    is_dependent = DEPENDENCIES in options and not envelope.after  # a retry has passed its dependencies
+    # A retry has passed its dependencies, unless the attempt before it has named new ones.
+    is_dependent = (found := dependencies_of(options)) is not None and envelope.after <= found.attempt
     traits = tenant_of(options), EXPIRES in options, call, bool(envelope.order), is_dependent
     return QueueId(envelope.handler, envelope.kind, priority, lane, *traits)
 

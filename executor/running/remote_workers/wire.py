@@ -261,7 +261,7 @@ def _read_end(end: pb.TaskEnd) -> ResultRow:
             error = f"the arguments for the next attempt exceed {PAYLOAD_BYTES_MAX} bytes: {error}"
         classes = [name[:200] for name in end.error_classes[:CLASSES_MAX]]
         # The fields of a `Fault`, which the retry policy reads.
-        fault = [classes, after_s, is_final, arguments]
+        fault = [classes, after_s, is_final, arguments, end.next_after]
     sample: list[object] | None = None
     if 0.0 < wall_s < 1e9 and 0.0 <= cpu_s < 1e9:  # excludes unmeasured runs, NaN and absurd values
         # The fields of a `Sample`: wall, CPU and blocked time, then zeros for what remote workers do not measure.
@@ -329,6 +329,7 @@ def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
             end.retry_after_s = outcome.fault.after_s
         if outcome.fault.next_arguments is not None:
             end.next_arguments = outcome.fault.next_arguments
+        end.next_after = outcome.fault.next_after
     if outcome.checked is not None:  # a check has an answer even if it failed
         end.status = pb.TaskEnd.DONE
         end.answer, end.why = outcome.checked.answer.value, outcome.checked.why

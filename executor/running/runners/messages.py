@@ -245,8 +245,8 @@ def _is_row(row: Any) -> bool:
 
 
 def _is_fault(fault: Any) -> bool:
-    """Return whether this is a valid `Fault`: class names, retry delay, `is_final` and the next arguments."""
+    """Return whether this is a valid `Fault`: class names, retry delay, `is_final`, and the next attempt's fields."""
     match fault:
-        case [list(classes), None | float() | int(), bool(), None | bytes() as arguments]:
-            return set(map(type, classes)) <= {str} and len(arguments or b"") <= PAYLOAD_BYTES_MAX
+        case [list(classes), None | float() | int(), bool(), None | bytes() as arguments, bytes() as after]:
+            return set(map(type, classes)) <= {str} and max(len(arguments or b""), len(after)) <= PAYLOAD_BYTES_MAX
     return False

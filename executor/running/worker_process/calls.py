@@ -340,7 +340,9 @@ def _fault(error: BaseException, policy: Retry | None) -> Fault:
             names = (*(name for name in class_names(type(error)) if name not in names), *names)
         classes = tuple(map(utf8_safe, names[:CLASSES_MAX]))
         if isinstance(cause, RetryLater):
-            return Fault(classes, float(cause.after_s), next_arguments=cause.next_arguments)
+            return Fault(
+                classes, float(cause.after_s), next_arguments=cause.next_arguments, next_after=cause._next_after
+            )
         return Fault(classes)
     except BaseException:
         return Fault()

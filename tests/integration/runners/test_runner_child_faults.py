@@ -22,14 +22,15 @@ def test_worker_reports_the_exception_classes_and_retry_delay(
     runner = start_runner(form)
     runner.await_message("hello")
     failed = runner.outcome(runner.run(f"{prefix}fail"))
-    assert failed[-1] == [["builtins.ValueError", "builtins.Exception"], None, False, None]
+    assert failed[-1] == [["builtins.ValueError", "builtins.Exception"], None, False, None, b""]
     asked = runner.outcome(runner.run(f"{prefix}ask_again", 12.5))
     assert asked[-1][0][0] == "executor.errors.RetryLater"
-    assert asked[-1][1:] == [12.5, False, None]
+    assert asked[-1][1:] == [12.5, False, None, b""]
     assert runner.outcome(runner.run(f"{prefix}fail", 1))[-1] == [
         [MISFIT],
         None,
         False,
         None,
+        b"",
     ]  # arguments that do not fit
     assert runner.outcome(runner.run(f"{prefix}add", 1, 2))[-1] is None

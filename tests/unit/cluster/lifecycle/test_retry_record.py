@@ -16,12 +16,15 @@ from quorate.cluster.node.retries.retry_record import (
     ordinary_failures_of,
     suspicion_of,
 )
+from quorate.cluster.values.dependencies import Dependencies, dependencies_of, encode_after
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import RECORD_BYTES_MAX, TENANT, Envelope, decode_envelope, encode_envelope
+from quorate.cluster.values.formats.log_record import queue_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
+from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.executor import Fault, Guarantee, Handler, Outcome, Retry, Status, Task
 from quorate.executor.retries import fault_of
 
@@ -198,3 +201,17 @@ def test_a_retry_keeps_the_end_of_its_last_traceback_only() -> None:
     assert last_traceback(record).endswith("outer frame\ninner frame")
     _, _, record = again(retrying(Retry()), record, "its worker died", 2)
     assert last_traceback(record) == ""
+
+
+def test_a_retry_waits_only_for_dependencies_that_the_attempt_before_it_has_named() -> None:
+    desk, keys = retrying(), encode_after([7, 8])
+    record = Envelope(handler="h", arguments=b"", submitted_ms=NOW_MS)
+    waits = []
+    for attempt, after in enumerate((b"", keys, b""), 1):
+        retry = desk.retry(
+            record, "low", attempt=attempt, after_s=0, rule=None, error="", now_ms=NOW_MS, next_after=after
+        )
+        record = decode_envelope(decode_delayed(retry.value).value)
+        waits.append(queue_of(record, "low", DEFAULT_LANE).dependent)
+    assert waits == [False, True, False]
+    assert dependencies_of(record.options) == Dependencies(keys, attempt=2)

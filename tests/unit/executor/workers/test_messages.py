@@ -26,7 +26,7 @@ from quorate.executor.running.runners.messages import (
 pytestmark = pytest.mark.unit
 
 SAMPLE = [0.1, 0.1, 0, 0.0, 0.0, 5, 0.0, True]
-ROW = [3, "failed", b"r", "why", "trace", SAMPLE, "printed", [["E"], None, False, b"next"]]
+ROW = [3, "failed", b"r", "why", "trace", SAMPLE, "printed", [["E"], None, False, b"next", b""]]
 PLAIN = [4, "done", b"r", None, None, None, None, None]
 HELLO = ["hello", PROTOCOL, "process", [Handler(name="a").to_fields()]]
 
@@ -81,8 +81,9 @@ def changed(row: list[Any], at: int, value: object) -> list[Any]:
         ["ended", [changed(ROW, 1, [])]],
         ["ended", [changed(ROW, 5, SAMPLE[1:])]],
         ["ended", [changed(ROW, 7, [["E"], None])]],
-        ["ended", [changed(ROW, 7, [[1], None, False, None])]],
-        ["ended", [changed(ROW, 7, [["E"], None, False, "text"])]],
+        ["ended", [changed(ROW, 7, [[1], None, False, None, b""])]],
+        ["ended", [changed(ROW, 7, [["E"], None, False, "text", b""])]],
+        ["ended", [changed(ROW, 7, [["E"], None, False, None, "text"])]],
         ["abandoned", [[1]]],
         ["stopped", 1],
         ["recalled", [None]],

@@ -149,9 +149,11 @@ def test_what_celery_tasks_need_reaches_a_remote_worker_and_returns(session: Wor
     instruction = session.receive(run_message(13, [sent], [None]), EPOCH_S)
     assert isinstance(instruction, RunTasks)
     assert [(task.answered, task.metadata) for task in instruction.tasks] == [(1, b"headers")]
-    retries = [Fault(["E"], 2.0, next_arguments=data) for data in (b"next", b"x" * (PAYLOAD_BYTES_MAX + 1))]
+    retries = [
+        Fault(["E"], 2.0, next_arguments=data, next_after=b"keys") for data in (b"next", b"x" * (PAYLOAD_BYTES_MAX + 1))
+    ]
     rows = read_task_ends(end_message(13, Outcome(3, 7, Status.FAILED, fault=fault)) for fault in retries)
-    assert [row[-1] for row in rows] == [[["E"], 2.0, False, b"next"], [["E"], 2.0, True, None]]
+    assert [row[-1] for row in rows] == [[["E"], 2.0, False, b"next", b"keys"], [["E"], 2.0, True, None, b"keys"]]
 
 
 def test_a_remote_worker_declares_its_rate_limit() -> None:
