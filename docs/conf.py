@@ -40,6 +40,7 @@ navigation = {
             "use/outbox",
             "use/testing",
             "use/celery",
+            "use/celery-workflows",
             "use/django-tasks",
             "use/http-api",
             "use/languages",

@@ -8,7 +8,6 @@ from quorate.cluster.celery import states
 from quorate.cluster.celery.alias import install_alias
 from quorate.cluster.celery.app import Celery
 from quorate.cluster.celery.beat.schedules import crontab
-from quorate.cluster.celery.canvas import Signature, chain, chord, chunks, group
 from quorate.cluster.celery.differences import CeleryDifference
 from quorate.cluster.celery.exceptions import (
     Ignore,
@@ -24,6 +23,7 @@ from quorate.cluster.celery.results import AsyncResult
 from quorate.cluster.celery.running.logs import get_task_logger
 from quorate.cluster.celery.shared import current_app, current_task, shared_task, signature, uuid
 from quorate.cluster.celery.task import Task
+from quorate.cluster.celery.workflows.signatures import Signature, chain, chord, chunks, group, xmap, xstarmap
 
 __all__ = [
     "AsyncResult",
@@ -51,6 +51,8 @@ __all__ = [
     "signature",
     "states",
     "uuid",
+    "xmap",
+    "xstarmap",
 ]
 
 __version__ = "5.6.0"  # the version of Celery whose API this follows, for libraries that check it

@@ -25,7 +25,6 @@ from quorate.cluster.celery import alias, results
 from quorate.cluster.celery.beat import django_beat
 from quorate.cluster.celery.beat.schedules import Entry, entry_of, prefix_of, schedule_of, warn_of_ignored_keys
 from quorate.cluster.celery.beat.time_zone import zone_of
-from quorate.cluster.celery.canvas import Signature, is_batchable
 from quorate.cluster.celery.connection import SCHEME, Connection
 from quorate.cluster.celery.control import Control
 from quorate.cluster.celery.current import applications, find_app, make_current
@@ -34,11 +33,13 @@ from quorate.cluster.celery.loading import discovery, django_site
 from quorate.cluster.celery.loading.declaration import declare, initialize, task_class, task_name
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
 from quorate.cluster.celery.publishing.submit_options import unused_options
-from quorate.cluster.celery.publishing.submits import NamedTask, submit, uses_json
+from quorate.cluster.celery.publishing.submits import NamedTask, uses_json
 from quorate.cluster.celery.settings import HANDLER_SETTINGS, Settings
 from quorate.cluster.celery.signaling import worker_signals
 from quorate.cluster.celery.signaling.dispatch import ApplicationSignal
 from quorate.cluster.celery.task import Task as BaseTask
+from quorate.cluster.celery.workflows.launch import is_batchable
+from quorate.cluster.celery.workflows.signatures import Signature, as_signature
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.schedule import Schedule
 from quorate.executor import on_worker_start, on_worker_stop
@@ -260,11 +261,17 @@ class Celery:
         self, name: str, args: Sequence[Any] | None = None, kwargs: Mapping[str, Any] | None = None, **options: Any
     ) -> results.AsyncResult:
         """Submit a task by name, with the options of `Task.apply_async`. Raises `Refused` if no node has the task."""
-        return submit(self, NamedTask(self, name).new_task(args or (), kwargs or {}, options))
+        result: results.AsyncResult = Signature(NamedTask(self, name), args or (), kwargs, options).apply_async()
+        return result
 
-    def signature(self, name: str, args: Sequence[Any] = (), kwargs: Any = None, **options: Any) -> Signature:
-        """Return a `Signature` for a call of the task `name`."""
-        return Signature(self.tasks.get(name) or NamedTask(self, name), args, kwargs, options.pop("options", options))
+    def signature(
+        self, name: str | Mapping[str, Any], args: Sequence[Any] = (), kwargs: Any = None, **options: Any
+    ) -> Signature:
+        """Return a `Signature` for a call of the task `name`, or rebuild a signature that was serialized."""
+        if not isinstance(name, str):
+            return as_signature(name).clone(args, kwargs, **options)
+        task, is_immutable = self.tasks.get(name) or NamedTask(self, name), options.pop("immutable", False)
+        return Signature(task, args, kwargs, options.pop("options", options), immutable=is_immutable)
 
     def AsyncResult(self, id: object, **unused: object) -> results.AsyncResult:
         """Return the `AsyncResult` of the task with this ID."""
@@ -280,6 +287,8 @@ class Celery:
         **options: Any,
     ) -> str:
         """Add a schedule for the call `sig` and return its name. It takes effect with `sync_schedules`."""
+        if sig["subtask_type"]:
+            raise Refused("a schedule cannot start a workflow; schedule a task that submits the workflow")
         call = sig.clone(args, kwargs, **options)
         entry = Entry(
             name=name or repr(call),

@@ -23,6 +23,7 @@ WorkerLostError = TaskDied
 
 __all__ = [
     "CeleryError",
+    "ChordError",
     "EncodeError",
     "Ignore",
     "ImproperlyConfigured",
@@ -47,6 +48,10 @@ class CeleryError(Exception):
 
 class TaskError(CeleryError):
     """Base class of errors about a task."""
+
+
+class ChordError(TaskError):
+    """Exists for `except` clauses. A chord whose header has failed raises the exception of the failed task."""
 
 
 class EncodeError(CeleryError, ResultGone):
@@ -91,3 +96,11 @@ class Retry(RetryLater, TaskPredicate):
         why = message or f"Retry in {when:g}s" + ("" if exc is None else f": {exc!r}")
         super().__init__(when, why)
         self.message, self.exc, self.when = message, exc, when
+
+
+class Replaced(RetryLater):
+    """Ends the attempt of a task that called `replace`. The next one starts when the tasks in `after` have succeeded."""
+
+    def __init__(self, arguments: bytes, after: bytes) -> None:
+        super().__init__(0.0, "the task waits for the tasks that replace it")
+        self.next_arguments, self._next_after = arguments, after

@@ -6,7 +6,6 @@ The task ID contains the task's key. Quorate raises `TaskDead` for the result of
 from __future__ import annotations
 
 import json
-import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -17,7 +16,12 @@ from quorate.cluster.celery.exceptions import EncodeError, TaskRevokedError
 from quorate.cluster.celery.publishing.serialization import StoredResult, load_result
 from quorate.cluster.celery.publishing.task_ids import TaskId, key_of, known_key
 from quorate.cluster.celery.running.request import Request
-from quorate.cluster.celery.running.stored_errors import exception_of_dead_task, is_expired_retry, without_note
+from quorate.cluster.celery.running.stored_errors import (
+    exception_of_dead_task,
+    failed_dependency,
+    is_expired_retry,
+    without_note,
+)
 from quorate.cluster.celery.signaling import signals
 from quorate.cluster.values.errors import ResultGone, TaskDead
 from quorate.cluster.values.task import TaskState, TaskStatus
@@ -43,6 +47,7 @@ class AsyncResult:
 
     def __init__(self, id: object, *, connection: Connection | None = None, **unused: object) -> None:
         self.id = id if isinstance(id, TaskId) else str(id)
+        self.parent: Any = None  # in a chain, the result of the previous task or group
         self._connection = connection
 
     @property
@@ -161,6 +166,12 @@ class AsyncResult:
     def forget(self) -> None:
         """Do nothing. The cluster deletes results when they expire."""
 
+    def as_tuple(self) -> tuple[Any, None]:
+        """Return the IDs of this result and its parents, in Celery's format."""
+        return (self.id, None if self.parent is None else self.parent.as_tuple()), None
+
+    __json__ = as_tuple
+
     def __eq__(self, other: object) -> bool:
         other_id = other.id if isinstance(other, AsyncResult) else other
         return isinstance(other_id, str) and _normalized_id(self.id) == _normalized_id(other_id)
@@ -201,6 +212,8 @@ class AsyncResult:
 
     def _failure(self, dead: TaskDead) -> StoredResult:
         """Convert `dead` to REVOKED, or to FAILURE with the task's own exception if that can be rebuilt."""
+        while (key := failed_dependency(dead)) and (cause := self._error_of(key)):
+            dead = cause  # a task of a workflow that was not run has the error of the task that failed
         if isinstance(dead, TaskRevokedError):
             return StoredResult(states.REVOKED, dead)
         # Without exception classes, the task raised nothing. It may have expired while waiting for a retry.
@@ -209,6 +222,13 @@ class AsyncResult:
         error = exception_of_dead_task(dead)
         error.__cause__ = None if error is dead else dead
         return StoredResult(states.FAILURE, error)
+
+    def _error_of(self, key: int) -> TaskDead | None:
+        try:
+            self._client.result(key, READ_TIMEOUT_S)
+        except TaskDead as dead:
+            return dead
+        return None
 
 
 class EagerResult(AsyncResult):
@@ -263,9 +283,3 @@ def _custom_state(status: TaskStatus) -> tuple[str | None, Any]:
     except (ValueError, TypeError):
         return None, None
     return str(state), meta
-
-
-def wait_for_all(results: list[AsyncResult], timeout: float | None, propagate: bool) -> list[Any]:
-    """Return the values of all `results` in order. Raises the same errors as `AsyncResult.get`."""
-    end_s = None if timeout is None else time.monotonic() + timeout
-    return [result.get(None if end_s is None else max(0.0, end_s - time.monotonic()), propagate) for result in results]

@@ -27,6 +27,7 @@ DEFAULTS: dict[str, Any] = {
     "result_backend": None,
     "result_serializer": "json",
     "task_acks_late": False,
+    "task_allow_error_cb_on_chord_header": False,
     "task_always_eager": False,
     "task_default_priority": None,
     "task_default_queue": "celery",

@@ -8,11 +8,11 @@ from typing import Any
 from uuid import uuid4
 
 from quorate.cluster.celery.app import Celery
-from quorate.cluster.celery.canvas import Signature
 from quorate.cluster.celery.current import find_app, register_shared_task
 from quorate.cluster.celery.publishing.submits import new_salt
 from quorate.cluster.celery.publishing.task_ids import id_of
 from quorate.cluster.celery.running.request import running_task
+from quorate.cluster.celery.workflows.signatures import Signature
 from quorate.executor.internal_api import note_function
 
 
@@ -92,8 +92,8 @@ class CurrentApp(Proxy):
 current_app, current_task = CurrentApp(_app), Proxy(running_task)
 
 
-def signature(name: str, args: Any = (), kwargs: Any = None, **options: Any) -> Signature:
-    """Return a `Signature` for a call of the task `name` in the current application."""
+def signature(name: str | Mapping[str, Any], args: Any = (), kwargs: Any = None, **options: Any) -> Signature:
+    """Return a `Signature` for a call of the task `name` in the current application, or rebuild one."""
     return _app().signature(name, args, kwargs, **options)
 
 

@@ -13,23 +13,26 @@ import inspect
 import json
 import sys
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
 from quorate.cluster.celery import results, states
-from quorate.cluster.celery.canvas import Signature, batchable
 from quorate.cluster.celery.connection import Connection
 from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry
 from quorate.cluster.celery.loading.django_site import on_commit
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call, load_call
-from quorate.cluster.celery.publishing.submit_options import unused_options
+from quorate.cluster.celery.publishing.submit_options import STEP, unused_options
 from quorate.cluster.celery.publishing.submits import Application, new_task, submit, uses_json
 from quorate.cluster.celery.running import task_run
 from quorate.cluster.celery.running.request import Request, RetryCall, parent_request, request_of, running
 from quorate.cluster.celery.running.retry_rules import RetryDelay, is_exhausted, retry_arguments, wait_s
+from quorate.cluster.celery.workflows import launch
+from quorate.cluster.celery.workflows.launch import batchable
+from quorate.cluster.celery.workflows.replacing import replace_task
+from quorate.cluster.celery.workflows.signatures import Signature, as_signature, chunks, xmap, xstarmap
 from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask
@@ -141,8 +144,8 @@ class Task:
             kwargs: Keyword arguments of the task.
             task_id: An ID from `quorate.celery.uuid()`. By default the cluster assigns one.
             producer: Ignored.
-            link: Not supported.
-            link_error: Not supported.
+            link: Signatures that run with the result when the task has succeeded.
+            link_error: Signatures that run if the task fails.
             shadow: Ignored.
             **options: `countdown`, `eta`, `expires`, `priority`, `headers` and `ignore_result`, as in Celery.
 
@@ -150,7 +153,11 @@ class Task:
             TypeError: The arguments do not match the task's parameters.
             Refused: An argument cannot be serialized, or an option is not supported.
         """
-        options |= {"link": link, "link_error": link_error, "task_id": None if self.is_eager else task_id}
+        if link is not None or link_error is not None:
+            linked = Signature(self, args or (), kwargs, options).set(task_id=task_id, link=link, link_error=link_error)
+            result: results.AsyncResult = launch.submit(linked, is_from_apply_async=True)
+            return result
+        options["task_id"] = None if self.is_eager else task_id
         task = self.new_task(args or (), kwargs or {}, options)
         if not self.is_eager:
             return submit(self.app, task)
@@ -168,7 +175,8 @@ class Task:
 
     def new_task(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]) -> NewTask:
         """Return the Quorate task for this call without submitting it. Raises the same errors as `apply_async`."""
-        self._check_arguments(args, kwargs)
+        if STEP not in options:  # otherwise the arguments are not complete yet
+            self._check_arguments(args, kwargs)
         defaults = {"priority": self.priority, "expires": self.expires, "serializer": self.serializer}
         merged = {name: value for name, value in defaults.items() if value is not None} | dict(options)
         return new_task(self.app, self.name, args, kwargs, merged)
@@ -199,6 +207,10 @@ class Task:
         If `throw` is true, the task's exception is raised instead of stored. It defaults to the setting
         `task_eager_propagates`.
         """
+        if callbacks := {name: unused[name] for name in ("link", "link_error") if unused.get(name) is not None}:
+            options = {"task_id": task_id, "throw": throw, "retries": retries, "headers": headers, **callbacks}
+            result: results.EagerResult = launch.run_here(Signature(self, args or (), kwargs, options))
+            return result
         should_raise = self.app.conf.task_eager_propagates if throw is None else throw
         id, parent = task_id or str(uuid.uuid4()), parent_request()
         lineage: dict[str, Any] = {"root_id": parent.root_id if parent else id, "parent_id": parent and parent.id}
@@ -333,6 +345,30 @@ class Task:
         return Signature(self, args, kwargs, options.pop("options", options), immutable=options.pop("immutable", False))
 
     subtask = signature
+
+    def map(self, it: Iterable[Any]) -> Signature:
+        """Return the signature of one task that computes `[task(item) for item in it]`."""
+        return xmap(self, it)
+
+    def starmap(self, it: Iterable[Sequence[Any]]) -> Signature:
+        """Return the signature of one task that computes `[task(*item) for item in it]`."""
+        return xstarmap(self, it)
+
+    def chunks(self, it: Iterable[Sequence[Any]], n: int) -> Signature:
+        """Return a group of `starmap` signatures with up to `n` items each."""
+        return chunks(self, it, n)
+
+    def replace(self, sig: Signature) -> Any:
+        """End this run, and let the workflow `sig` produce the task's result. The task's successors wait for it.
+
+        Outside a worker, `sig` runs in this process and its value is returned.
+
+        Raises:
+            Ignore: The replacement has been submitted.
+            ImproperlyConfigured: `sig` is an empty chain.
+            Refused: The task is at-most-once, or `sig` cannot be submitted.
+        """
+        return replace_task(self, as_signature(sig))
 
     def AsyncResult(self, task_id: str, **unused: object) -> results.AsyncResult:
         """Return the `AsyncResult` of the task with this ID."""

@@ -68,6 +68,9 @@ def describe(documented: Iterable[str]) -> dict[str, Any]:
 def breaks(old: Any, new: Any, path: str = "") -> list[str]:
     """Additions are none, but for an argument that everybody must give."""
     if isinstance(old, dict) and isinstance(new, dict):
+        # A function may become a class that is called in the same way.
+        classes = {name: new.get(name.removesuffix("()")) for name in old if name not in new}
+        new = new | {name: kind["__init__()"] for name, kind in classes.items() if "__init__()" in (kind or ())}
         found = [f"{path}/{name} is gone" for name in old if name not in new]
         if path.endswith("()"):
             found += [
@@ -125,7 +128,7 @@ def _members(kind: type) -> dict[str, Any]:
     for name in dir(kind):
         value = inspect.getattr_static(kind, name)
         inherited = any(hasattr(base, name) for base in (object, Exception, tuple, str))
-        if name.startswith("_") or inherited:
+        if name.startswith("_") or inherited or value is vars(dict).get(name, dict):
             continue
         if isinstance(value, (staticmethod, classmethod)):
             value = getattr(kind, name)

@@ -9,10 +9,11 @@ from functools import cached_property
 from types import ModuleType, SimpleNamespace
 from typing import Any, NoReturn
 
-from quorate.cluster.celery import app, canvas, control, current, exceptions, results, shared, states, task
+from quorate.cluster.celery import app, control, current, exceptions, result_sets, results, shared, states, task
 from quorate.cluster.celery.beat import schedules
 from quorate.cluster.celery.running import logs, request
 from quorate.cluster.celery.signaling import dispatch, signals
+from quorate.cluster.celery.workflows import signatures
 from quorate.cluster.values.errors import Refused
 
 
@@ -46,10 +47,13 @@ SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
     "app.control": (control, {}),
     "app.task": (task, {"Context": request.Request}),
     "beat": (None, {"Scheduler": Scheduler, "ScheduleEntry": Scheduler}),
-    "canvas": (canvas, {"signature": shared.signature}),
+    "canvas": (signatures, {"signature": shared.signature}),
     "exceptions": (exceptions, {}),
     "registry": (None, {"tasks": SimpleNamespace(get=current.find_task)}),
-    "result": (results, {"GroupResult": canvas.GroupResult, "allow_join_result": nullcontext}),
+    "result": (
+        results,
+        {"GroupResult": result_sets.GroupResult, "ResultSet": result_sets.ResultSet, "allow_join_result": nullcontext},
+    ),
     "schedules": (schedules, {}),
     "signals": (signals, {}),
     "states": (states, {}),

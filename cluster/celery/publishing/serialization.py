@@ -22,6 +22,8 @@ from quorate.executor.internal_api import DEPTH_MAX, nearest_value
 RETRIES = "celery:retries"  # an offset: Celery's `request.retries` is the number of earlier attempts plus this
 REDELIVERED = "celery:redelivered"  # the previous attempt raised `Reject(requeue=True)`
 TAGGED = "celery:tagged"  # the arguments contain tagged values
+INPUT = "celery:input"  # the task is a step of a workflow; the value has the fields of an `Input`
+STARMAP = "celery:starmap"  # each positional argument holds the arguments of one call
 
 # A tagged value is `{TYPE: a key of DECODERS, VALUE: its data}`. A wrapped result is `{STATE: state, VALUE: value}`.
 TYPE, STATE, VALUE = "celery:type", "celery:state", "value"
@@ -41,6 +43,8 @@ class StoredCall(NamedTuple):
     kwargs: dict[str, Any]
     retries: int = 0
     is_redelivered: bool = False
+    input: Sequence[Any] | None = None
+    is_starmap: bool = False
 
 
 class StoredResult(NamedTuple):
@@ -130,7 +134,8 @@ def dump_call(call: StoredCall, *, is_json: bool) -> tuple[tuple[Any, ...], dict
     encoder = _Encoder(is_json=is_json)
     args = tuple(encoder.encode(call.args))
     kwargs = {name: encoder.encode(value) for name, value in call.kwargs.items()}
-    reserved: dict[str, object] = {RETRIES: call.retries, REDELIVERED: call.is_redelivered, TAGGED: encoder.has_tags}
+    reserved: dict[str, object] = {INPUT: encoder.encode(call.input), STARMAP: call.is_starmap}
+    reserved |= {RETRIES: call.retries, REDELIVERED: call.is_redelivered, TAGGED: encoder.has_tags}
     if taken := reserved.keys() & kwargs.keys():
         raise Refused(f"the keyword argument {min(taken)!r} is reserved; choose another name")
     if encoder.has_tags and encoder.lookalikes:
@@ -146,7 +151,9 @@ def load_call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> StoredCall:
     retries, is_redelivered = named.pop(RETRIES, 0), named.pop(REDELIVERED, False)
     if named.pop(TAGGED, False):
         positional, named = _decoded(positional), {name: _decoded(value) for name, value in named.items()}
-    return StoredCall(positional, named, retries[0] if type(retries) is list and retries else retries, is_redelivered)
+    retries = retries[0] if type(retries) is list and retries else retries
+    step = named.pop(INPUT, None), named.pop(STARMAP, False)
+    return StoredCall(positional, named, retries, is_redelivered, *step)
 
 
 def dump_result(result: StoredResult, *, is_json: bool) -> Any:

@@ -5,7 +5,7 @@ Options that are not named here only control how Celery sends a message to its b
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
@@ -17,18 +17,28 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task_ids import parse_salt
 
 MIN_EXPIRY_S = 0.001  # 0 would mean that the task never expires
-CHAIN_ADVICE = "submit the next task at the end of the previous one, with next_task.delay(value)"
-# Options that raise an error, and then options that only cause a warning, each with the advice for the user.
+STEP = "workflow_step"  # the option that holds a `StepOptions`
+# Options that raise an error, and then options that only cause a warning, each with the advice for the user. Callbacks
+# get here only from a retry or a schedule.
 REFUSED = {
-    "link": CHAIN_ADVICE,
-    "link_error": "catch the exception in the task and submit the error handler there",
-    "chord": "wait for the group with group(...)().get(), then submit the final task",
-    "chain": CHAIN_ADVICE,
+    "link": "pass callbacks to apply_async",
+    "link_error": "pass callbacks to apply_async",
+    "chord": "use chord(header, body)",
+    "chain": "use chain(first, second)",
 }
 IGNORED = {
     "soft_time_limit": "set it on the task, with @app.task(soft_time_limit=...)",
     "time_limit": "set it on the task, with @app.task(time_limit=...)",
 }
+
+
+class StepOptions(NamedTuple):
+    """The position of a task in a workflow. `input` and `is_starmap` are stored with its arguments."""
+
+    after: Sequence[int] = ()
+    run_if: str = ""
+    input: Sequence[Any] | None = None
+    is_starmap: bool = False
 
 
 class TranslatedOptions(NamedTuple):
@@ -56,6 +66,8 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         # A task ID contains the task's key and a random salt. Without a `task_id`, the salt comes from the option
         # "salt", which `submits.py` adds.
         options["key"] = key_of(task_id)
+    if (step := celery_options.get(STEP)) is not None and step.after:
+        options["after"], options["run_if"] = step.after, str(step.run_if)
     expires_before_due = options.get("expires_s") == MIN_EXPIRY_S
     metadata = CallMetadata(
         root_id=celery_options.get("root_id"),
@@ -84,7 +96,7 @@ def unused_options(name: str, celery_options: Mapping[str, Any]) -> list[str]:
     warnings = []
     for option, value in celery_options.items():
         if option in REFUSED and value:
-            raise Refused(f"task {name}: {option}= is not supported; {REFUSED[option]}")
+            raise Refused(f"task {name}: {option}= is not supported here; {REFUSED[option]}")
         if option == "queue" and value:
             warnings.append(QUEUE_WARNING)
         elif option in IGNORED and value:

@@ -17,7 +17,7 @@ from quorate.cluster.celery.differences import warn_once
 from quorate.cluster.celery.exceptions import Retry
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call, load_call
-from quorate.cluster.celery.publishing.submit_options import submit_options
+from quorate.cluster.celery.publishing.submit_options import STEP, StepOptions, submit_options
 from quorate.cluster.celery.publishing.task_ids import id_of, uses_uuids
 from quorate.cluster.celery.results import AsyncResult
 from quorate.cluster.celery.running.request import Request, parent_request
@@ -64,7 +64,8 @@ def new_task(
     translated = submit_options(name, {**defaults, **inherited, **explicit}, datetime.now(UTC))
     for warning in translated.warnings:
         warn_once(warning)
-    call = StoredCall(list(args), dict(kwargs), options.get("retries") or 0)
+    step = options.get(STEP) or StepOptions()
+    call = StoredCall(list(args), dict(kwargs), options.get("retries") or 0, False, step.input, step.is_starmap)
     task = call_task(name, *dump_call(call, is_json=uses_json(app, options.get("serializer"))), **translated.options)
     return replace(task, metadata=translated.metadata.encode(name))
 

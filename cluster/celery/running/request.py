@@ -9,7 +9,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from quorate.cluster.celery.exceptions import Retry
+from quorate.cluster.celery.exceptions import Replaced, Retry
 from quorate.executor import Context
 
 # Attributes of Celery's request that have no counterpart in Quorate.
@@ -55,6 +55,7 @@ class Request:
     # Whether the task's function has been entered. After that, calling the task again is a nested call, not this run.
     has_entered_run: bool = False
     retry_calls: list[RetryCall] = field(default_factory=list)
+    replacement: Replaced | None = None  # set once the task has called `replace`
     owner: Any = None  # the `Task` object; `task` is its name
     last_state_update: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call
 

@@ -26,6 +26,7 @@ NOTE = "Encoded exception arguments: "
 ARGUMENT_BYTES_MAX = 3000  # the note has to fit into the stored traceback and leave room for the frames
 _NOTE_LINE = re.compile(rf"\n{NOTE}([A-Za-z0-9+/=]+)\n?\Z")
 _EXPIRED_RETRY = re.compile(r"attempt \d+ expired")  # how a node's error for an expired retry begins
+_NOT_RUN = re.compile(r"the task was not run, because task (\d+) had to succeed first")  # also a node's error
 
 
 class TimeLimitExceeded(TaskTimedOut, exceptions.TimeLimitExceeded):
@@ -66,6 +67,12 @@ def without_note(text: str) -> str:
 def is_expired_retry(error: str | None, classes: tuple[str, ...]) -> bool:
     """Return whether a task is in the dead-letter queue because it expired while waiting for a retry."""
     return not classes and _EXPIRED_RETRY.match(error or "") is not None
+
+
+def failed_dependency(dead: TaskDead) -> int:
+    """Return the key of the task whose failure has kept this one from running, or 0."""
+    found = None if dead.classes else _NOT_RUN.search(str(dead))
+    return int(found[1]) if found else 0
 
 
 def exception_of_dead_task(dead: TaskDead) -> BaseException:

@@ -6,6 +6,7 @@ the arguments of the retry replace the stored ones in the same write.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -20,6 +21,7 @@ from quorate.cluster.celery.running.request import Request
 from quorate.cluster.celery.running.stored_errors import note_arguments
 from quorate.cluster.celery.signaling import signals
 from quorate.cluster.celery.task import Task
+from quorate.cluster.celery.workflows import inputs
 from quorate.executor import Context, PayloadError, RetryLater, TimeLimitExceeded, decode_arguments, encode_arguments
 from quorate.executor.internal_api import unfinished_work
 
@@ -38,7 +40,9 @@ class WorkerRun:
         # Copied now, because the task may change its arguments in place before it asks to be requeued.
         self._arguments = encode_arguments(args, kwargs) if task.may_repeat else None
         call, metadata = load_call(args, kwargs), CallMetadata.decode(context.metadata)
-        self._is_expired = metadata.is_expired
+        self._is_expired, self._is_starmap = metadata.is_expired, call.is_starmap
+        self._input = None if call.input is None else inputs.Input(*call.input)
+        self._after = context.after
         # Celery's retry count is the number of earlier attempts plus `call.retries`, an offset that can be negative.
         retries = max(0, context.attempt - 1 + call.retries)
         is_redelivered = call.is_redelivered or context.lost_attempts > 0
@@ -73,6 +77,10 @@ class WorkerRun:
         if self._is_expired:
             return self._expired()
         try:
+            if (outcome := self._take_input()) is not None:
+                return self._without_run(outcome)
+            if self._is_starmap:
+                return self._returned([self._task(*item) for item in self._request.args])
             value = task_run.run(self._task, self._request)
         except Exception as error:
             return self._raised(error)
@@ -83,10 +91,34 @@ class WorkerRun:
         if self._is_expired:
             return self._expired()
         try:
+            if self._input and (outcome := await asyncio.to_thread(self._take_input)) is not None:
+                return self._without_run(outcome)
+            if self._is_starmap:
+                return self._returned([await self._task(*item) for item in self._request.args])
             value = await task_run.run_awaited(self._task, self._request)
         except Exception as error:
             return self._raised(error)
         return self._returned(value)
+
+    def _take_input(self) -> StoredResult | None:
+        """Add the predecessors' results to the arguments. Return the task's outcome instead if it must not run."""
+        given, task, request = self._input, self._task, self._request
+        if given is None:
+            return None
+        outcomes = inputs.fetch_outcomes(given, self._after, task)
+        if given.failed is not None:
+            failed = task.AsyncResult(given.failed.get("id", self._after[0]))
+            outcomes[0] = StoredResult(failed.state, None)  # a revoked task does not count as failed
+        if (outcome := inputs.obstacle(given, outcomes)) is not None:
+            return outcome
+        if given.failed is not None:
+            request.args = inputs.errback_arguments(given, failed, task, request.args, request.kwargs)
+        else:
+            request.args = inputs.arguments(given, outcomes, request.args)
+        return None
+
+    def _without_run(self, outcome: StoredResult) -> Any:
+        return self._returned(outcome.value) if outcome.state == states.SUCCESS else self._serialized(*outcome)
 
     def _expired(self) -> Any:
         """Send `task_revoked` for a task that expired before it was due, and return its result."""
@@ -94,6 +126,8 @@ class WorkerRun:
         return self._serialized(states.REVOKED, EXPIRED)
 
     def _returned(self, value: Any) -> Any:
+        if self._request.replacement is not None:  # the task has caught the exception of `replace`
+            raise self._request.replacement
         if self._request.ignore_result:
             # A value with work that never ran, such as an unawaited coroutine, is kept so the worker fails the task.
             return value if unfinished_work(value) else None
@@ -101,6 +135,8 @@ class WorkerRun:
 
     def _raised(self, error: Exception) -> Any:
         """Return the result to store after `Ignore`. Otherwise, raise the exception that the cluster should see."""
+        if self._request.replacement is not None:
+            raise self._request.replacement from None
         if isinstance(error, Reject) and error.requeue:
             raise self._requeued(error)
         if isinstance(error, Ignore):

@@ -11,9 +11,10 @@ import pytest
 from typer.testing import CliRunner
 
 from quorate import TaskState
-from quorate.celery import AsyncResult, SoftTimeLimitExceeded, TaskRevokedError
+from quorate.celery import AsyncResult, SoftTimeLimitExceeded, TaskRevokedError, chord
 from quorate.cluster.cli.main import app as commands
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.integration.celery_apps import celery_flows as flows
 from tests.integration.celery_apps import celery_shop as shop
 from tests.timing import first_undisturbed
 from tests.waiting import until
@@ -28,18 +29,19 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Lo
     made = LocalCluster(
         tmp_path_factory.mktemp("celery"),
         3,
-        ("tests.integration.celery_apps.celery_shop",),
+        (shop.__name__, flows.__name__),
         kafka=kafka,
         prefix=f"celery{time.time_ns()}",
     )
     try:
         nodes = made.up()["nodes"]
-        shop.app.conf.broker_url = "quorate://" + ",".join(node["api"] for node in nodes)
+        shop.app.conf.broker_url = flows.app.conf.broker_url = "quorate://" + ",".join(node["api"] for node in nodes)
         shop.app.set_current()
         yield made
     finally:
-        shop.app.close()
-        shop.app.conf.broker_url = None
+        for app in (shop.app, flows.app):
+            app.close()
+            app.conf.broker_url = None
         made.down()
 
 
@@ -63,6 +65,17 @@ def test_a_task_retries_itself_under_its_id(cluster: LocalCluster) -> None:
     assert result.get(WITHIN_S) == [result.id, 2]
     with pytest.raises(ConnectionError, match=r"^the bank is closed$"):
         shop.charge.delay(7, 9).get(WITHIN_S)
+
+
+def test_a_chord_waits_for_the_replacement_of_a_task(cluster: LocalCluster) -> None:
+    replacement = flows.plus.s(1, 2).set(countdown=0.3) | flows.doubled.s()
+    assert chord([flows.same.s(1), flows.becomes.s(replacement)], flows.same.s()).delay().get(WITHIN_S) == [1, 6]
+    errback = flows.note_failure.s()
+    reported = errback.freeze()
+    result = (flows.becomes.s(flows.broken.s()).on_error(errback) | flows.same.s()).delay()
+    with pytest.raises(KeyError, match="broken"):
+        result.get(WITHIN_S)
+    assert reported.get(WITHIN_S) == [result.parent.id, "KeyError('broken')"]
 
 
 def test_autoretry_for_retries_up_to_max_retries(cluster: LocalCluster, tmp_path: Path) -> None:

@@ -25,8 +25,6 @@ from quorate.celery import (
     Task,
     TaskRevokedError,
     TimeoutError,
-    chain,
-    chord,
     current_app,
     current_task,
     group,
@@ -253,13 +251,8 @@ def test_shared_tasks_belong_to_the_current_application() -> None:
 
 
 def test_what_has_no_counterpart_is_refused_with_the_way_to_do_it() -> None:
-    call = shop.add.s(1)
     for refused, way in (
-        ((call | call | call).delay, r"next_task\.delay"),
-        (chain(call, call).on_error(call).apply_async, r"next_task\.delay"),
-        (lambda: chord([call])(call), r"\.get\(\)"),
-        ((group(call) | call).delay, r"\.get\(\)"),
-        (lambda: shop.add.apply_async((1,), link=call), r"next_task\.delay"),
+        (lambda: shop.add.apply_async((1,), chain=[shop.add.s(1)]), r"use chain\("),
         (lambda: shop.app.start(), "quorate node --handlers"),
     ):
         with pytest.raises(Refused, match=way):
