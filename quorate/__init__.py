@@ -149,6 +149,8 @@ def __getattr__(name: str) -> "Any":
 
     if name == "testing":
         found = import_module("quorate.testing")
+    elif name == "__version__":
+        found = import_module("importlib.metadata").version("quorate")
     elif name == "checks":
         found = import_module("quorate.executor.checks")
     elif name in __all__:

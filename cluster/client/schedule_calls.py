@@ -10,10 +10,12 @@ function, so the shared private methods return either a value or an awaitable.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import fields
 from datetime import datetime
 from typing import Any, Generic, TypedDict, TypeVar, Unpack
 
 from quorate.cluster.client.operator_conversation import OperatorConversation
+from quorate.cluster.client.submitting.new_tasks import HandlerOrName, handler_name
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.timing import wall_ms
@@ -44,7 +46,7 @@ class ScheduleOptions(TypedDict, total=False):
 
 def new_schedule(
     name: str,
-    handler: str,
+    handler: HandlerOrName,
     arguments: Sequence[Any] | Mapping[str, Any] = (),
     *,
     every_s: float = 0.0,
@@ -58,6 +60,10 @@ def new_schedule(
     Raises:
         Refused: The arguments cannot be serialized, or a time or duration is invalid.
     """
+    handler = handler_name(handler)
+    if unknown := options.keys() - {field.name for field in fields(Schedule)}:
+        known = ", ".join(ScheduleOptions.__annotations__)
+        raise Refused(f"schedule {name!r}: a schedule has no option {min(unknown)!r}; its options are {known}")
     args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
     try:
         encoded = encode_for(handler, args, kwargs)
@@ -121,7 +127,7 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
     def add(
         self,
         name: str,
-        handler: str,
+        handler: HandlerOrName,
         arguments: Sequence[Any] | Mapping[str, Any] = (),
         *,
         replace: bool = False,
@@ -147,7 +153,7 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
 
         Args:
             name: The schedule's unique name.
-            handler: The handler's name.
+            handler: A function decorated with `@handler`, or a handler's name.
             arguments: A sequence of positional arguments or a mapping of keyword arguments.
             replace: Replace an existing schedule that has this name and a different definition.
             who: The name to record for the change. The default is `user@host`.
@@ -246,7 +252,7 @@ class AsyncScheduleCalls(_ScheduleCallsBase[Handle]):
     async def add(
         self,
         name: str,
-        handler: str,
+        handler: HandlerOrName,
         arguments: Sequence[Any] | Mapping[str, Any] = (),
         *,
         replace: bool = False,

@@ -7,7 +7,9 @@ help text and the rules that `_check` enforces.
 
 from __future__ import annotations
 
+import re
 import tomllib
+import unicodedata
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
@@ -409,24 +411,33 @@ def _next_port(listen: str) -> str:
     return f"{listen.rpartition(':')[0]}:{_port('--listen', listen) + 1}"
 
 
+def _odd_character(text: str, error: Exception) -> str:
+    """Return a clause that names the character at which TOML has failed, if it is not ASCII and so may be invisible."""
+    if (place := re.search(r"line (\d+), column (\d+)", str(error))) is None:
+        return ""
+    character = text.split("\n")[int(place[1]) - 1][int(place[2]) - 1 : int(place[2])]
+    return "" if character.isascii() else f": replace U+{ord(character):04X} {unicodedata.name(character, '')}".rstrip()
+
+
 def read_settings(path: Path, known: Set[str], switches: Set[str] = frozenset()) -> dict[str, str]:
     """Return the settings in a TOML file as text, by option name. Raises `SettingsError`.
 
     Lists become comma-separated text. `switches` are the boolean options among the `known` ones. Entries of the table
     [kafka] get names such as "kafka.sasl.username".
     """
+    text = ""
     try:
-        found = tomllib.loads(read_text_file(path))
+        found = tomllib.loads(text := read_text_file(path))
     except UnreadableFile as error:
         raise SettingsError(f"--config {path} {error}") from None
     except (ValueError, RecursionError) as error:
-        raise SettingsError(f"--config {path} is not valid TOML: {error}") from None
+        raise SettingsError(f"--config {path} is not valid TOML: {error}{_odd_character(text, error)}") from None
     settings: dict[str, str] = {}
     for name, value in found.items():
         option = name.replace("-", "_")
         if option == "kafka" and isinstance(value, dict):
             properties = properties_of_table(value, f"--config {path}, table [kafka]")
-            settings |= {f"kafka.{one}": text for one, text in properties.items()}
+            settings |= {f"kafka.{one}": given for one, given in properties.items()}
             continue
         if option not in known:
             names = ", ".join(sorted(known))

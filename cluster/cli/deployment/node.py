@@ -64,6 +64,8 @@ def _read_config(context: typer.Context, path: Path | None) -> Path | None:
             }
             switches = {name for name, param in known.items() if name and getattr(param, "is_flag", False)}
             context.default_map = read_settings(path, {name for name in known if name}, switches)
+        if not context.default_map:
+            echo(f"warning: --config {path} contains no settings", err=True)
     return path
 
 

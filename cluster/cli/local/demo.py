@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import json as json_text
+import math
 import os
 import shutil
 import sqlite3
@@ -42,7 +43,7 @@ HANDLERS = ("quorate.cluster.local.demo_handlers",)
 SUBMIT_TASKS = 200  # per call: small enough to keep the progress bar moving, and far below the client's limit
 KILL_AT_SHARE = 0.3  # the leader is killed when this fraction of the tasks has finished
 RESTART_AFTER_S = 5.0  # longer than an election, shorter than the job
-EXECUTED_WITHIN_S = 120.0
+STALL_S = 60.0  # the demo gives up when no task has finished for this long
 READ_WITHIN_S = 30.0
 PROGRESS_EVERY_S = 0.2
 VIEW_EVERY_S = 0.05  # how often the nodes are asked who the leader is
@@ -65,7 +66,9 @@ class Report:
 
     @property
     def is_good(self) -> bool:
-        return self.audit.nothing_lost and self.dead == 0 and self.audit.submitted >= self.files
+        return (
+            self.audit.nothing_lost and self.dead == self.audit.unfinished == 0 and self.audit.submitted >= self.files
+        )
 
     def as_json(self) -> str:
         values = asdict(self)
@@ -154,6 +157,7 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
     """Start a broker and the nodes, run the job, audit it, and stop everything."""
     from quorate.cluster.kafka.access.mock_broker import MockBroker  # other commands do not need Kafka
     from quorate.cluster.kafka.queries.span_reader import read_record_keys
+    from quorate.cluster.kafka.queries.uncommitted_keys import uncommitted_keys
     from quorate.cluster.local.demo_handlers import open_effects  # importing it registers the demo handlers
 
     database = folder / "effects.sqlite"
@@ -187,6 +191,9 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
             keys, without_leader_s = _run_job(cluster, client, addresses, files, database, console)
             elapsed_s = time.monotonic() - started
             submitted = read_record_keys(kafka, [tasks_topic(PREFIX)], timeout_s=READ_WITHIN_S)
+            # Read before the statuses, so that a task which finishes in between is in at least one of the two.
+            is_finished = client.group(keys).progress().finished == len(keys)
+            queued = () if is_finished else uncommitted_keys(kafka, PREFIX, READ_WITHIN_S)
             statuses = client.statuses(sorted(set(submitted) | set(keys)))
         executed = [status.key for status in statuses if status.state in (TaskState.DONE, TaskState.DEAD)]
         dead = [status for status in statuses if status.state is TaskState.DEAD]
@@ -197,7 +204,11 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
         return Report(
             files=len(files),
             audit=audit_tasks(
-                submitted=submitted, executed=executed, effects=_effects(database), dead=[status.key for status in dead]
+                submitted=submitted,
+                executed=executed,
+                effects=_effects(database),
+                dead=[status.key for status in dead],
+                queued=queued,
             ),
             dead=len(dead),
             seconds_without_leader=round(without_leader_s, 3),
@@ -216,9 +227,8 @@ def _run_job(
 ) -> tuple[list[int], float]:
     """Submit the tasks, kill and restart the leader, and wait. Return the keys and the seconds without a leader.
 
-    At the deadline it returns without an error, so that the report shows what was lost.
+    If the job stalls, it returns without an error, so that the report shows what is left.
     """
-    deadline = time.monotonic() + EXECUTED_WITHIN_S
     with Progress(
         TextColumn("{task.description:<38}"),
         BarColumn(),
@@ -231,7 +241,7 @@ def _run_job(
         bar = progress.add_task("executed", total=len(keys))
         can_lose_a_node = len(addresses) >= 3  # fewer nodes would lose their quorum
         kill_at = KILL_AT_SHARE if can_lose_a_node else 1.0
-        all_executed = _show_progress(client, keys, progress, bar, until=kill_at, deadline=deadline)
+        all_executed = _show_progress(client, keys, progress, bar, until=kill_at)
         if all_executed or not can_lose_a_node:
             return keys, 0.0
         leader = _leader(client)
@@ -247,11 +257,11 @@ def _run_job(
             cluster.start_node(leader)
             console.print(f"Restarted {leader}.")
             progress.update(bar, description=f"executed ({leader} is back)")
-            all_executed = all_executed or _show_progress(client, keys, progress, bar, until=1.0, deadline=deadline)
+            all_executed = all_executed or _show_progress(client, keys, progress, bar, until=1.0)
         finally:
             without_leader_s = watch.stop()
         if not all_executed:
-            console.print(f"[red]Some tasks did not finish within {EXECUTED_WITHIN_S:g} s.[/red]")
+            console.print(f"[red]Some tasks are unfinished, and none has finished for {STALL_S:g} s.[/red]")
         return keys, without_leader_s
 
 
@@ -266,18 +276,18 @@ def _submit(client: Client, files: Sequence[Path], database: Path, progress: Pro
 
 
 def _show_progress(
-    client: Client, keys: Sequence[int], progress: Progress, bar: TaskID, *, until: float, deadline: float
+    client: Client, keys: Sequence[int], progress: Progress, bar: TaskID, *, until: float, deadline: float = math.inf
 ) -> bool:
-    """Show progress until the fraction `until` is executed or the deadline passes. Return whether all are executed."""
+    """Show progress until the fraction `until` is executed, the deadline or a stall. Return whether all are executed."""
+    executed, stalls_at = 0, time.monotonic() + STALL_S
     while True:
-        executed = 0
         with contextlib.suppress(Unavailable):  # an election is in progress, or the queried node has just died
-            statuses = client.statuses(keys)
-            executed = sum(status.state in (TaskState.DONE, TaskState.DEAD) for status in statuses)
-            progress.update(bar, completed=executed)
+            if (finished := client.group(keys).progress().finished) > executed:
+                executed, stalls_at = finished, time.monotonic() + STALL_S
+                progress.update(bar, completed=executed)
         if executed >= len(keys):
             return True
-        if executed >= until * len(keys) or time.monotonic() >= deadline:
+        if executed >= until * len(keys) or time.monotonic() >= min(deadline, stalls_at):
             return False
         time.sleep(PROGRESS_EVERY_S)
 
@@ -308,7 +318,9 @@ def _table(report: Report) -> Table:
     lost_style = "bold green" if audit.nothing_lost else "bold red"
     table.add_row("submitted", f"{audit.submitted}", f"the records in {report.broker}")
     table.add_row("executed", f"{audit.executed}", "the ledger")
-    table.add_row("lost", f"[{lost_style}]{audit.lost}[/]", "submitted but not executed")
+    table.add_row("lost", f"[{lost_style}]{audit.lost}[/]", "neither executed nor queued")
+    if audit.unfinished:
+        table.add_row("unfinished", f"{audit.unfinished}", "still queued in Kafka")
     table.add_row("effects", f"{audit.effects}", "rows in the SQLite file")
     table.add_row("duplicate effects", f"{audit.doubled_effects}", "allowed: the handler is at-least-once")
     table.add_row("executed without effect", f"{audit.missing_effects}", "the ledger compared with the rows")

@@ -48,7 +48,7 @@ def task_from_json(record: Any, where: str, if_no_handler: str = 'add a "handler
     try:
         options: dict[str, Any] = {name: _text(record[name], name) for name in TEXTS if name in record}
         options |= {name: _seconds(record[name], name) for name in SECONDS if name in record}
-        options |= {"cost": record["cost"]} if "cost" in record else {}
+        options |= {"cost": _cost(record["cost"])} if "cost" in record else {}
         options |= {"after": _keys(record["after"])} if "after" in record else {}
         at = read_moment(_text(record["at"], "at")) if "at" in record else None
         return new_task(_text(record["handler"], "handler"), arguments, at=at, **options)
@@ -64,6 +64,13 @@ def _text(value: Any, name: str) -> str:
     except UnicodeEncodeError:  # JSON can spell half of a surrogate pair
         raise Refused(f"{name} is not valid Unicode") from None
     return value
+
+
+def _cost(value: Any) -> Any:
+    """Accept 1200.0, which is how pandas writes a whole number."""
+    if isinstance(value, str):
+        raise Refused(f"cost is the string {value!r:.50}: write a whole number without quotes")
+    return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
 def _keys(value: Any) -> list[Any]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.local.kafka_jars import BrokerError, kafka_jars
+from quorate.cluster.local.kafka_jars import BrokerError, _download, kafka_jars
 from tests.integration.standalone_executor.executor_harness import await_that
 
 pytestmark = pytest.mark.integration
@@ -42,3 +42,11 @@ def test_waiting_for_another_download_times_out(busy: Path) -> None:
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(BrokerError, match="Another process has been downloading Kafka"):
             kafka_jars("0.0", timeout_s=0.1)
+
+
+def test_a_download_may_outlast_its_timeout_until_it_stalls(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    growing = ["sh", "-c", 'for n in $(seq 30); do echo part > "$M2_REPO/$n"; sleep 0.2; done; echo done']
+    assert _download(growing, tmp_path, stall_s=2.5).stdout == "done\n"
+    assert "downloading Kafka: " in caplog.text
+    with pytest.raises(TimeoutError):
+        _download(["sleep", "600"], tmp_path, stall_s=0.1)

@@ -8,7 +8,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
+from quorate.cluster.cli.main import app
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.settings import NodeSettings, read_settings
@@ -42,3 +44,8 @@ def test_the_locale_does_not_matter(tmp_path: Path) -> None:
     ascii_only = os.environ | {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
     printed = subprocess.check_output([sys.executable, "-c", program, tmp_path / "q.toml"], env=ascii_only, timeout=60)
     assert printed.decode().strip() == ascii({"name": "Zürich"})
+
+
+def test_an_empty_configuration_file_is_named(tmp_path: Path) -> None:
+    (path := tmp_path / "node.toml").touch()
+    assert f"--config {path} contains no settings" in CliRunner().invoke(app, ["node", "--config", str(path)]).stderr

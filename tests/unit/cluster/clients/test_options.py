@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import inspect
+from importlib.metadata import version
 from typing import Any, get_type_hints
 
 import pytest
 
-from quorate import AsyncClient, Client
+import quorate
+from quorate import AsyncClient, Client, Refused, handler
 from quorate.cluster.cli.main import app
-from quorate.cluster.client.schedule_calls import ScheduleOptions
-from quorate.cluster.client.submitting.json_tasks import FIELDS
+from quorate.cluster.client.schedule_calls import ScheduleOptions, new_schedule
+from quorate.cluster.client.submitting.json_tasks import FIELDS, task_from_json
 from quorate.cluster.client.submitting.new_tasks import SharedOptions, TaskOptions
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
@@ -68,3 +70,23 @@ def test_the_wire_carries_each() -> None:
     assert wire.task_from_message(pb.SubmitRequest.FromString(request.SerializeToString()).tasks[0]) == task
     plain = NewTask(handler="add", arguments=b"x", key=3)
     assert wire.task_from_message(wire.tasks_to_message([plain], [3]).tasks[0]) == plain
+
+
+def test_a_schedule_takes_a_function_and_refuses_other_options() -> None:
+    @handler
+    def scheduled_by_function() -> None: ...
+
+    assert new_schedule("n", scheduled_by_function, cron="@daily").handler == "scheduled_by_function"
+    with pytest.raises(Refused, match="a schedule has no option 'tenant'; its options are cron, "):
+        new_schedule("n", "h", cron="@daily", tenant="acme")
+
+
+def test_a_cost_in_json_may_be_written_as_a_float_but_not_as_a_string() -> None:
+    assert task_from_json({"handler": "h", "cost": 1200.0}, "line 1").cost == 1200
+    for cost, message in ((1.5, "expected a whole number"), ("1200", "without quotes")):
+        with pytest.raises(Refused, match=message):
+            task_from_json({"handler": "h", "cost": cost}, "line 1")
+
+
+def test_the_package_has_a_version() -> None:
+    assert quorate.__version__ == version("quorate")

@@ -52,3 +52,8 @@ def test_a_dead_task_owes_no_effect() -> None:
 def test_a_record_written_twice_is_one_task() -> None:
     verdict = audit_tasks(submitted=[1, 1, 2], executed=[1, 2], effects=[1, 2])
     assert (verdict.submitted, verdict.lost) == (2, 0)
+
+
+def test_a_task_that_is_still_queued_is_unfinished_and_not_lost() -> None:
+    verdict = audit_tasks(submitted=[1, 2, 3], executed=[1], effects=[1], queued=[1, 2])
+    assert (verdict.unfinished, verdict.lost) == (1, 1)

@@ -109,3 +109,9 @@ def test_ports_listen_where_they_are_bound(bind: str, address: str, listens: str
 def test_a_wrong_mapping_of_a_port_is_refused(bind: str) -> None:
     with pytest.raises(SettingsError, match="--bind has"):
         bound_address(bind, "n1:7000")
+
+
+def test_an_invisible_character_in_a_configuration_file_is_named(tmp_path: Path) -> None:
+    (path := tmp_path / "node.toml").write_text('name = "a"\nlisten =\u00a0"a:1"\n', encoding="utf-8")
+    with pytest.raises(SettingsError, match=r"line 2, column 9\): replace U\+00A0 NO-BREAK SPACE"):
+        read_settings(path, {"name", "listen"})
