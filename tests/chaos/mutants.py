@@ -166,7 +166,7 @@ MUTANTS: dict[str, Mutant] = {
             ),
         )
     ),
-    "The on_dead task is not stored": Mutant(
+    "The dependent that on_dead names is not stored": Mutant(
         (Edit("cluster/node/lifecycle/life_driver.py", "is not None and declared.on_dead:", "is None:"),)
     ),
     "A delay ends one second early": Mutant(

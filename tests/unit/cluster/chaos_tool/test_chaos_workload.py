@@ -22,7 +22,13 @@ EFFECTS = Path("/effects.log")
 def test_a_seed_gives_the_same_tasks_of_every_kind() -> None:
     drawn = [draw_task(7, number, EFFECTS, "mail") for number in range(1, 400)]
     assert drawn == [draw_task(7, number, EFFECTS, "mail") for number in range(1, 400)]
-    assert {task_type for task_type, _ in drawn} == set(TaskType) - {TaskType.SCHEDULED, TaskType.OUTBOX, TaskType.PART}
+    assert {task_type for task_type, _ in drawn} == set(TaskType) - {
+        TaskType.SCHEDULED,
+        TaskType.OUTBOX,
+        TaskType.PART,
+        TaskType.SUMMARY,
+        TaskType.HOOK,
+    }
     assert all(
         task.handler in ("mail", "chaos_special", "chaos_remote") or hasattr(handlers, task.handler)
         for _, task in drawn

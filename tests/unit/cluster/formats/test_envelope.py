@@ -82,7 +82,8 @@ def test_a_record_without_options_is_written_as_nodes_before_could_read_it() -> 
 
 def test_an_option_that_is_a_duty_is_refused_by_nodes_that_do_not_know_it() -> None:
     one = Envelope(handler="h", arguments=b"a", options={EXPIRES: 5})
-    assert encode_envelope(one)[2] == VERSION == 4
+    assert encode_envelope(one)[2] == 4
+    assert encode_envelope(Envelope(handler="h", arguments=b"", options={"dependencies": []}))[2] == VERSION == 5
     assert decode_envelope(encode_envelope(one)).expires_ms == 5
 
 
