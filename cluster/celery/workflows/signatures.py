@@ -92,13 +92,18 @@ class Signature(dict[str, Any]):
 
     def link(self, other: Signature) -> Signature:
         """Run `other` with this call's result when it has succeeded. Return `other`."""
-        self.set(link=[*listed(self.options.get("link")), other])
-        return other
+        return self._add_callback("link", other)
 
     def link_error(self, errback: Signature) -> Signature:
         """Run `errback` if this call fails. Return `errback`."""
-        self.set(link_error=[*listed(self.options.get("link_error")), errback])
-        return errback
+        return self._add_callback("link_error", errback)
+
+    def _add_callback(self, option: str, callback: Signature) -> Signature:
+        """Add a callback unless, as in Celery, an equal one with the same options has already been added."""
+        callbacks = listed(self.options.get(option))
+        if dict(as_signature(callback)) not in map(dict, callbacks):
+            self.set(**{option: [*callbacks, callback]})
+        return callback
 
     def on_error(self, errback: Signature) -> Self:
         """Like `link_error`, but return this signature."""

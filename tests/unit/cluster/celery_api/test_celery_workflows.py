@@ -140,6 +140,12 @@ def test_an_errback_receives_the_details_or_only_the_id() -> None:
 
 
 @anywhere
+def test_an_errback_that_is_added_twice_is_called_once() -> None:
+    broken.s().on_error(note.si("failed")).on_error(note.si("failed")).delay()
+    assert notes == ["failed"]
+
+
+@anywhere
 def test_callbacks_run_after_a_success() -> None:
     plus.apply_async((1, 2), link=note.s(), link_error=note.si("failed") | note.si("still"))
     pair().apply_async((1,), link=note.s("group"))
