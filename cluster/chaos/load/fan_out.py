@@ -43,7 +43,7 @@ def chaos_fan_out(effects: str, number: int, work_s: float, is_failing: bool, co
         raise ConnectionError("the first attempt fails on purpose")
     doomed = submitter.submit(chaos_doomed, effects, number)
     parts = submitter.submit_many(chaos_part, calls)
-    summary = _client().options(unique_scope=scope, after=parts).submit(chaos_summary, effects, number)
+    summary = _client().options(unique_scope=scope, after=parts).submit(chaos_summary.__name__, effects, number)
     _client().wait([doomed.key, summary.key], TIMEOUT_S)
     _await_hook(effects, number)
     write_effect(effects, TaskType.FAN_OUT.value, number, context)
