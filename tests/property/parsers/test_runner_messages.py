@@ -27,7 +27,7 @@ pytestmark = pytest.mark.unit
 def reports(number: int, seconds: float, text: str) -> list[list[Any]]:
     """Return one valid message of each type except `hello`."""
     sample = list(Sample(seconds, 0.5))
-    row = [number, Status.FAILED.value, b"", text, text, sample, None, [[text], seconds, False, b""]]
+    row = [number, Status.FAILED.value, b"", text, text, sample, None, [[text], seconds, False, b"", b""]]
     return [
         ["done", [number], [[number, *sample]]],
         ["ended", [row]],

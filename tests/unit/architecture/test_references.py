@@ -15,6 +15,7 @@ FOLDERS = ("cluster", "consensus", "executor", "quorate", "bench", "docs", "exam
 NAMED = re.compile(r"(?<![\w/.<{*-])((?:[\w-]+/)*[\w-]+\.(?:py|md|proto|toml))\b(?!\()")
 LINKED = re.compile(r"\]\(([^)#:\s]*)(?:#([^)\s]+))?\)")
 EXTERNAL_FILES = {
+    "t/integration/test_canvas.py",
     "shop.py",
     "checkout.py",
     "test_shop.py",
