@@ -51,7 +51,7 @@ lint: $(VENV)/.installed
 	@echo "== format, lint, types"
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
-	@$(BIN)/mypy -p quorate -p docs
+	@$(BIN)/mypy -p quorate -p docs -m tests.declared_types
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"

@@ -20,7 +20,7 @@ from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK
 from quorate.cluster.client.caller import caller, utc_offset_s
-from quorate.cluster.client.client import P, R
+from quorate.cluster.client.client import Leading, P, R
 from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
@@ -66,7 +66,7 @@ from quorate.cluster.values.views import (
     TaskFilter,
     UnfinishedPage,
 )
-from quorate.executor import Context, decode_value
+from quorate.executor import Call, Context, decode_value
 
 
 class AsyncClient:
@@ -132,6 +132,12 @@ class AsyncClient:
     @overload
     async def submit(
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> AsyncTaskHandle[R]: ...
+    @overload
+    async def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
+    @overload
+    async def submit(
+        self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any
     ) -> AsyncTaskHandle[R]: ...
     @overload
     async def submit(
@@ -459,6 +465,12 @@ class AsyncSubmitter:
     @overload
     async def submit(
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
+    ) -> AsyncTaskHandle[R]: ...
+    @overload
+    async def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
+    @overload
+    async def submit(
+        self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any
     ) -> AsyncTaskHandle[R]: ...
     @overload
     async def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...

@@ -13,7 +13,7 @@ from datetime import datetime
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack, overload
+from typing import Any, Concatenate, ParamSpec, TypeVar, TypeVarTuple, Unpack, overload
 
 from quorate.cluster.client.administration.blocking_calls import Value
 from quorate.cluster.client.administration.controls import ControlMethods
@@ -44,11 +44,12 @@ from quorate.cluster.client.submitting.traced_submit import node_attributes, tra
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, Submitted, TaskStatus
-from quorate.executor import Context, decode_value
+from quorate.executor import Call, Context, decode_value
 from quorate.executor.internal_api import waiting_for_tasks
 
 P = ParamSpec("P")  # a handler's parameters
 R = TypeVar("R")
+Leading = TypeVarTuple("Leading")  # the parameters before a final `context`, which type checkers cannot verify
 
 
 class Client(MemberMethods, ControlMethods, TaskMethods):
@@ -140,6 +141,10 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
     def submit(
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> TaskHandle[R]: ...
+    @overload
+    def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> TaskHandle: ...
+    @overload
+    def submit(self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any) -> TaskHandle[R]: ...
     @overload
     def submit(
         self,
@@ -449,6 +454,10 @@ class Submitter:
     def submit(
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> TaskHandle[R]: ...
+    @overload
+    def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> TaskHandle: ...
+    @overload
+    def submit(self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any) -> TaskHandle[R]: ...
     @overload
     def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> TaskHandle: ...
     def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> TaskHandle:

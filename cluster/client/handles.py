@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Generic, Never, Protocol, TypeVar, overload
 
 from quorate.cluster.client.group_follower import EndedTask, GroupFollower, RemainingTasks
+from quorate.cluster.client.result_types import Listed, Plain, Record
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import Cancellation, TaskCounts, TaskState, TaskStatus
 from quorate.executor import decode_value
@@ -41,7 +42,6 @@ class AwaitableClient(Protocol):
 
 AnyClient = TypeVar("AnyClient")
 AnyHandle = TypeVar("AnyHandle")
-Awaited = TypeVar("Awaited")
 if TYPE_CHECKING:  # the default keeps a bare `TaskHandle` valid as a type
     from typing_extensions import TypeVar as TypeVarWithDefault
 
@@ -66,7 +66,8 @@ class _Handle(Generic[AnyClient, Returned]):
 class TaskHandle(_Handle[BlockingClient, Returned]):
     """A submitted task, returned by `Client.submit`.
 
-    If the handler was submitted as a function, type checkers know the type of `result`.
+    If the handler was submitted as a function, type checkers know the type of `result`: a dict for a dataclass or
+    model, the declared type for plain values, and otherwise `Any`.
 
     Attributes:
         key: The task's unique ID. Store it to look up the task later, for example with `Client.result`.
@@ -96,10 +97,22 @@ class TaskHandle(_Handle[BlockingClient, Returned]):
         """
         self._client.wait([self.key], timeout_s)
 
+    @overload  # for a result of unknown type, which would otherwise match the next overload
+    def result(self: TaskHandle[Coroutine[Any, Any, Never]], timeout_s: float = TIMEOUT_S) -> Any: ...
     @overload
-    def result(self: TaskHandle[Coroutine[Any, Any, Awaited]], timeout_s: float = TIMEOUT_S) -> Awaited: ...
+    def result(self: TaskHandle[Coroutine[Any, Any, Record]], timeout_s: float = TIMEOUT_S) -> dict[str, Any]: ...
     @overload
-    def result(self, timeout_s: float = TIMEOUT_S) -> Returned: ...
+    def result(self: TaskHandle[Record], timeout_s: float = TIMEOUT_S) -> dict[str, Any]: ...
+    @overload
+    def result(self: TaskHandle[Coroutine[Any, Any, Listed]], timeout_s: float = TIMEOUT_S) -> list[Any]: ...
+    @overload
+    def result(self: TaskHandle[Listed], timeout_s: float = TIMEOUT_S) -> list[Any]: ...
+    @overload
+    def result(self: TaskHandle[Coroutine[Any, Any, Plain]], timeout_s: float = TIMEOUT_S) -> Plain: ...
+    @overload
+    def result(self: TaskHandle[Plain], timeout_s: float = TIMEOUT_S) -> Plain: ...
+    @overload
+    def result(self, timeout_s: float = TIMEOUT_S) -> Any: ...
     def result(self, timeout_s: float = TIMEOUT_S) -> Any:
         """Wait until the task has finished and return its result.
 
@@ -154,10 +167,24 @@ class AsyncTaskHandle(_Handle[AwaitableClient, Returned]):
         """Wait until the task has finished. See `TaskHandle.wait`."""
         await self._client.wait([self.key], timeout_s)
 
+    @overload  # for a result of unknown type, which would otherwise match the next overload
+    async def result(self: AsyncTaskHandle[Coroutine[Any, Any, Never]], timeout_s: float = TIMEOUT_S) -> Any: ...
     @overload
-    async def result(self: AsyncTaskHandle[Coroutine[Any, Any, Awaited]], timeout_s: float = TIMEOUT_S) -> Awaited: ...
+    async def result(
+        self: AsyncTaskHandle[Coroutine[Any, Any, Record]], timeout_s: float = TIMEOUT_S
+    ) -> dict[str, Any]: ...
     @overload
-    async def result(self, timeout_s: float = TIMEOUT_S) -> Returned: ...
+    async def result(self: AsyncTaskHandle[Record], timeout_s: float = TIMEOUT_S) -> dict[str, Any]: ...
+    @overload
+    async def result(self: AsyncTaskHandle[Coroutine[Any, Any, Listed]], timeout_s: float = TIMEOUT_S) -> list[Any]: ...
+    @overload
+    async def result(self: AsyncTaskHandle[Listed], timeout_s: float = TIMEOUT_S) -> list[Any]: ...
+    @overload
+    async def result(self: AsyncTaskHandle[Coroutine[Any, Any, Plain]], timeout_s: float = TIMEOUT_S) -> Plain: ...
+    @overload
+    async def result(self: AsyncTaskHandle[Plain], timeout_s: float = TIMEOUT_S) -> Plain: ...
+    @overload
+    async def result(self, timeout_s: float = TIMEOUT_S) -> Any: ...
     async def result(self, timeout_s: float = TIMEOUT_S) -> Any:
         """Wait until the task has finished and return its result. See `TaskHandle.result`."""
         return await self._client.result(self.key, timeout_s)

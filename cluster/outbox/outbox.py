@@ -14,7 +14,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Concatenate, Unpack, overload
 
-from quorate.cluster.client.client import Client, P
+from quorate.cluster.client.client import Client, Leading, P
 from quorate.cluster.client.submitting.new_tasks import (
     Arguments,
     HandlerOrName,
@@ -32,7 +32,7 @@ from quorate.cluster.outbox.relay import KEYS_S, Relay
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.similar_tasks import must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted
-from quorate.executor import Context
+from quorate.executor import Call, Context
 
 SKIP_RESERVING_S = 5.0  # after a failed key reservation, transactions skip reserving for this long
 REFUSED_MAX = 1000  # rows that `Outbox.refused` returns
@@ -79,6 +79,14 @@ class Outbox:
     @overload
     def submit(
         self, connection: Any, handler: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
+    ) -> int | None: ...
+    @overload
+    def submit(
+        self, connection: Any, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any
+    ) -> int | None: ...
+    @overload
+    def submit(
+        self, connection: Any, handler: Callable[[*Leading, Context], Any], /, *args: Any, **kwargs: Any
     ) -> int | None: ...
     @overload
     def submit(
@@ -308,6 +316,14 @@ class OutboxSubmitter:
     @overload
     def submit(
         self, connection: Any, handler: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
+    ) -> int | None: ...
+    @overload
+    def submit(
+        self, connection: Any, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any
+    ) -> int | None: ...
+    @overload
+    def submit(
+        self, connection: Any, handler: Callable[[*Leading, Context], Any], /, *args: Any, **kwargs: Any
     ) -> int | None: ...
     @overload
     def submit(self, connection: Any, handler: str, /, *args: Any, **kwargs: Any) -> int | None: ...

@@ -120,9 +120,16 @@ def _mentioned(obj: Object) -> Iterator[Object]:
                 yield target
 
 
+def documented_overloads(function: Function) -> list[Function]:
+    """Return the overloads, unless they select by the type of `self`, which a signature in the manual does not show."""
+    overloads = list(function.overloads or ())
+    by_self = any("self" in each.parameters and each.parameters["self"].annotation for each in overloads)
+    return [] if by_self else overloads
+
+
 def _annotations(obj: Object) -> Iterator[str | Expr | None]:
     if isinstance(obj, Function):
-        for variant in (obj, *(obj.overloads or ())):
+        for variant in (obj, *documented_overloads(obj)):
             yield variant.returns
             yield from (parameter.annotation for parameter in variant.parameters)
     elif isinstance(obj, Attribute):

@@ -5,7 +5,14 @@ from __future__ import annotations
 from griffe import Attribute, Class, Expr, ExprName, Function, Object, Parameter, ParameterKind
 
 from docs.tooling.markdown import WIDTH
-from docs.tooling.public_api import constructor, find, is_callable_or_property, members, public_api
+from docs.tooling.public_api import (
+    constructor,
+    documented_overloads,
+    find,
+    is_callable_or_property,
+    members,
+    public_api,
+)
 
 _STARS = {ParameterKind.var_positional: "*", ParameterKind.var_keyword: "**"}
 
@@ -16,7 +23,7 @@ def signature(obj: Object, name: str, *, with_constructor: bool = True) -> str:
         keyword = "async def" if "async" in obj.labels else "def"
         decorators = [f"@{label}\n" for label in ("classmethod", "staticmethod") if label in obj.labels]
         decorators += [f"@{each.value}\n" for each in obj.decorators if each.callable_path.startswith("contextlib.")]
-        variants = obj.overloads or [obj]
+        variants = documented_overloads(obj) or [obj]
         return "\n".join(
             "".join(decorators) + _call(f"{keyword} {name}", each, f" -> {each.returns}" if each.returns else "")
             for each in variants
