@@ -17,8 +17,8 @@ from quorate.cluster.celery.results import AsyncResult
 from quorate.cluster.celery.running.request import Request
 from quorate.cluster.values.errors import ResultGone
 
-# None stands for the result of one task, and a list for those of a group. A number stands for an empty group that has
-# waited for so many tasks.
+# None stands for the result of one task, and a list for the results of a group. An integer stands for an empty group,
+# and is the number of tasks that the group waited for.
 Shape: TypeAlias = "int | list[Shape] | None"
 
 

@@ -1,4 +1,4 @@
-"""Checks that a parent task has the same subtasks (*parts*) however often it is started, and what runs after them."""
+"""Checks that each attempt of a parent gets the same subtasks (*parts*), and that their dependents run correctly."""
 
 from __future__ import annotations
 
