@@ -1,6 +1,7 @@
 # Needs only Python 3.11 or newer. Start with `make demo` or `make test`; CONTRIBUTING.md describes the other targets.
 SHELL := /bin/bash
 PYTHON ?= python3
+NEWEST := python3.14
 VENV := .venv
 BIN := $(VENV)/bin
 PIP := $(BIN)/python -m pip --disable-pip-version-check --quiet --timeout 15 --retries 1
@@ -18,7 +19,7 @@ MINUTES ?= 2
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit format bench lock clean
+.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit unit-newest format bench lock clean
 
 $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
@@ -51,11 +52,17 @@ lint: $(VENV)/.installed
 	@echo "== format, lint, types"
 	@$(BIN)/ruff format --check .
 	@$(BIN)/ruff check .
-	@$(BIN)/mypy -p quorate -p docs -m tests.declared_types
+	@DENO_NO_UPDATE_CHECK=1 $(BIN)/deno lint --quiet cluster/web/page/*.js cluster/web/page/pages
+	@$(BIN)/python -m docs.tooling.code_blocks build/manual
+	@$(BIN)/mypy -p quorate -p docs -p build.manual -p examples.documents -m tests.declared_types
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"
 	@$(PYTEST) -n 3 --dist worksteal -m unit $(TESTS) $(NONE_IS_FINE)
+
+# Run the unit tests, without the property tests, on the newest supported Python, in an environment of its own.
+unit-newest:
+	@HYPOTHESIS_PROFILE=dev $(MAKE) --no-print-directory unit PYTHON=$(NEWEST) VENV=build/$(NEWEST) TESTS='$(if $(filter tests,$(TESTS)),tests/unit,$(TESTS))'
 
 # Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
 coverage: $(VENV)/.installed

@@ -23,8 +23,7 @@ The modules use the terms of `consensus` and `executor`, and docs/glossary.md ha
 Names are imported lazily: a client loads gRPC but neither Kafka nor Raft, and the exceptions load none of them.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from quorate.cluster.values.errors import (
     Exhausted,
@@ -39,6 +38,7 @@ from quorate.cluster.values.errors import (
 )
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
 from quorate.cluster.values.views import DeadFilter, TaskFilter
+from quorate.lazy_names import lazy_names
 
 if TYPE_CHECKING:
     from quorate.cluster.client.async_client import AsyncClient
@@ -79,26 +79,15 @@ __all__ = [
     "new_task",
 ]
 
-_LAZY_IMPORTS = {
-    "AsyncClient": "quorate.cluster.client.async_client",
-    "AsyncTaskGroup": "quorate.cluster.client.handles",
-    "AsyncTaskHandle": "quorate.cluster.client.handles",
-    "Client": "quorate.cluster.client.client",
-    "Finished": "quorate.cluster.client.handles",
-    "Node": "quorate.cluster.node.node",
-    "NodeSettings": "quorate.cluster.values.settings",
-    "TaskGroup": "quorate.cluster.client.handles",
-    "TaskHandle": "quorate.cluster.client.handles",
-    "new_task": "quorate.cluster.client.submitting.new_tasks",
+_LAZY_NAMES = {
+    "client.async_client": ("AsyncClient",),
+    "client.client": ("Client",),
+    "client.handles": ("AsyncTaskGroup", "AsyncTaskHandle", "Finished", "TaskGroup", "TaskHandle"),
+    "client.submitting.new_tasks": ("new_task",),
+    "node.node": ("Node",),
+    "values.settings": ("NodeSettings",),
 }
-
-
-def __getattr__(name: str) -> Any:
-    """Import a public name on first use (PEP 562)."""
-    if name not in _LAZY_IMPORTS:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    found = globals()[name] = getattr(import_module(_LAZY_IMPORTS[name]), name)
-    return found
+__getattr__ = lazy_names(globals(), _LAZY_NAMES)
 
 
 # In a source checkout, `import cluster` finds this folder under the package's old name. Make that an alias of

@@ -7,8 +7,11 @@ from collections.abc import Callable
 
 STOP_S = 10.0
 
+Failed = Callable[[BaseException], None]  # receives the exception that has killed a thread
+Wake = Callable[[], None]
 
-def report_thread_crashes(failed: Callable[[BaseException], None]) -> None:
+
+def report_thread_crashes(failed: Failed) -> None:
     """Call `failed` for an uncaught exception in any thread, including those of libraries.
 
     Otherwise a process whose server thread has died would look alive but answer no requests.
@@ -23,20 +26,26 @@ def report_thread_crashes(failed: Callable[[BaseException], None]) -> None:
 
 
 class WatchedThread:
-    """A thread whose `run` returns when `stopping` is set. If `run` raises, `failed` is called with the error."""
+    """A thread whose `run` returns when `stopping` is set. If `run` raises, `failed` is called with the error.
 
-    def __init__(self, name: str, run: Callable[[], None], failed: Callable[[BaseException], None]) -> None:
-        self._run, self._failed = run, failed
+    `stop` calls `wake` to interrupt the thread's wait, and by default waits up to `stop_s` for its end.
+    """
+
+    def __init__(
+        self, name: str, run: Callable[[], None], failed: Failed, wake: Wake = lambda: None, stop_s: float = STOP_S
+    ) -> None:
+        self._run, self._failed, self._wake, self._stop_s = run, failed, wake, stop_s
         self.stopping = threading.Event()
         self._thread = threading.Thread(target=self._run_and_report, name=name, daemon=True)
         self.start = self._thread.start
         self.is_alive = self._thread.is_alive
 
-    def stop(self, timeout_s: float = STOP_S) -> None:
-        """Set `stopping`, and wait up to `timeout_s` for the thread to end."""
+    def stop(self, timeout_s: float | None = None) -> None:
+        """Set `stopping`, and wait for the thread to end. The thread need not have been started."""
         self.stopping.set()
+        self._wake()
         if self._thread.is_alive():
-            self._thread.join(timeout_s)
+            self._thread.join(self._stop_s if timeout_s is None else timeout_s)
 
     def _run_and_report(self) -> None:
         try:
@@ -48,7 +57,7 @@ class WatchedThread:
 class OnDemandThread:
     """A watched thread that exists only while it has work. `run` returns when it is idle or `stopping` is set."""
 
-    def __init__(self, name: str, run: Callable[[], None], failed: Callable[[BaseException], None]) -> None:
+    def __init__(self, name: str, run: Callable[[], None], failed: Failed) -> None:
         self._name, self._run, self._failed = name, run, failed
         self.stopping, self._lock = threading.Event(), threading.Lock()
         self._thread: WatchedThread | None = None

@@ -12,8 +12,7 @@ Start with `KeyService`. The package is independent of tasks and Kafka. Names ar
 table loads neither the Raft library nor `cryptography`, and does not require Linux.
 """
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from quorate.consensus.errors import (
     CertificateError,
@@ -25,6 +24,7 @@ from quorate.consensus.errors import (
     PortInUse,
     Refused,
 )
+from quorate.lazy_names import lazy_names
 
 if TYPE_CHECKING:
     from quorate.consensus.key_service import KeyService
@@ -100,50 +100,24 @@ __all__ = [
     "make_worker_certificate",
 ]
 
-_LAZY_MODULES = {
-    "BindAnswer": "quorate.consensus.operations",
-    "CancelAnswer": "quorate.consensus.operations",
-    "CancelKind": "quorate.consensus.ledger.marks",
-    "Claim": "quorate.consensus.ledger.claim",
-    "ClaimAnswer": "quorate.consensus.operations",
-    "ClaimKind": "quorate.consensus.ledger.claim",
-    "ClaimState": "quorate.consensus.ledger.claim",
-    "CommandRefused": "quorate.consensus.ledger.commands",
-    "Context": "quorate.consensus.ledger.table",
-    "Decision": "quorate.consensus.ledger.claim",
-    "DoubleEffect": "quorate.consensus.ledger.marks",
-    "Doubt": "quorate.consensus.ledger.claim",
-    "ExecuteAnswer": "quorate.consensus.operations",
-    "FIRST_FOREIGN_OPCODE": "quorate.consensus.ledger.commands",
-    "KeyService": "quorate.consensus.key_service",
-    "KeySet": "quorate.consensus.ledger.key_set",
-    "LedgerStatistics": "quorate.consensus.views",
-    "MadeCertificate": "quorate.consensus.transport.authority",
-    "Outcome": "quorate.consensus.ledger.executed",
-    "PeerConnection": "quorate.consensus.views",
-    "SessionView": "quorate.consensus.views",
-    "Share": "quorate.consensus.ledger.shares",
-    "ShareRow": "quorate.consensus.operations",
-    "SingleLedger": "quorate.consensus.ledger.single_ledger",
-    "StoredLedger": "quorate.consensus.stored_ledger",
-    "SyncMode": "quorate.consensus.storage.journal",
-    "TAKEN": "quorate.consensus.ledger.claim",
-    "Table": "quorate.consensus.ledger.table",
-    "TlsFiles": "quorate.consensus.transport.certificates",
-    "UnbindAnswer": "quorate.consensus.operations",
-    "certificate_end": "quorate.consensus.transport.certificates",
-    "make_authority": "quorate.consensus.transport.authority",
-    "make_node_certificate": "quorate.consensus.transport.authority",
-    "make_worker_certificate": "quorate.consensus.transport.authority",
+_LAZY_NAMES = {
+    "key_service": ("KeyService",),
+    "ledger.claim": ("Claim", "ClaimKind", "ClaimState", "Decision", "Doubt", "TAKEN"),
+    "ledger.commands": ("CommandRefused", "FIRST_FOREIGN_OPCODE"),
+    "ledger.executed": ("Outcome",),
+    "ledger.key_set": ("KeySet",),
+    "ledger.marks": ("CancelKind", "DoubleEffect"),
+    "ledger.shares": ("Share",),
+    "ledger.single_ledger": ("SingleLedger",),
+    "ledger.table": ("Context", "Table"),
+    "operations": ("BindAnswer", "CancelAnswer", "ClaimAnswer", "ExecuteAnswer", "ShareRow", "UnbindAnswer"),
+    "storage.journal": ("SyncMode",),
+    "stored_ledger": ("StoredLedger",),
+    "transport.authority": ("MadeCertificate", "make_authority", "make_node_certificate", "make_worker_certificate"),
+    "transport.certificates": ("TlsFiles", "certificate_end"),
+    "views": ("LedgerStatistics", "PeerConnection", "SessionView"),
 }
-
-
-def __getattr__(name: str) -> Any:
-    """Import a public name on first use (PEP 562)."""
-    if name not in _LAZY_MODULES:
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = globals()[name] = getattr(import_module(_LAZY_MODULES[name]), name)
-    return value
+__getattr__ = lazy_names(globals(), _LAZY_NAMES)
 
 
 if __name__ == "consensus":  # imported from a checkout under its old top-level name: redirect to this package

@@ -311,9 +311,7 @@ class KeyCalls:
             An `UnbindAnswer` with the key that owned the value and whether the value is now free.
 
         Raises:
-            Refused: A member runs version 0.1.
-            NoQuorum: No quorum was reachable, or a member's version is unknown because it has not connected since this
-                node started.
+            NoQuorum: No quorum was reachable.
         """
         return self._calls.ask(operations.unbind(value), timeout_s)
 
@@ -362,9 +360,8 @@ class KeyCalls:
             The amount that this node now holds of each total, in order.
 
         Raises:
-            Refused: A member runs version 0.1, or 1,000 totals are already in use.
-            NoQuorum: No quorum was reachable, or a member's version is unknown because it has not connected since this
-                node started.
+            Refused: 1,000 totals are already in use.
+            NoQuorum: No quorum was reachable.
         """
         return self._calls.ask(operations.share(rows), timeout_s)
 

@@ -225,8 +225,8 @@ class KeyReads:
         return self._started().replica.raft.library.connected()
 
     def peer_protocols(self) -> dict[str, int]:
-        """Return each connected node's link protocol: 1 for Quorate 0.1 and 0.2, 2 for 0.3, 3 for 0.4, 4 for 0.5."""
-        return self._started().peer_protocols()
+        """Return each connected node's link protocol: 2 for Quorate 0.3, 3 for 0.4, 4 for 0.5."""
+        return self._started().links.protocols()
 
     def away(self) -> list[str]:
         """Return the addresses of the voting members that this node is not connected to."""

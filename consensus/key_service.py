@@ -12,10 +12,9 @@ import ipaddress
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from datetime import datetime
 from pathlib import Path
-from types import TracebackType
 from typing import IO
 
 from quorate.consensus import arguments, operations
@@ -217,7 +216,7 @@ class KeyService(KeyCalls, KeyReads):
             raise
         return self
 
-    def __exit__(self, *_: type[BaseException] | BaseException | TracebackType | None) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
     @property
@@ -228,7 +227,8 @@ class KeyService(KeyCalls, KeyReads):
     @property
     def certificate_ends(self) -> datetime | None:
         """The expiry time of the certificate that this node presents to peers, or `None` without TLS."""
-        return None if self._raft is None else self._raft.certificate_expiry
+        identity = None if self._raft is None else self._raft.links.identity
+        return None if identity is None else identity.ends
 
     def lease(self) -> tuple[int, float]:
         """Return this node's session and the time until which no other node can take over its claims.
@@ -241,11 +241,18 @@ class KeyService(KeyCalls, KeyReads):
         held = self._raft.replica.lease.held
         return held if held[0] == self._raft.session else NOT_HELD  # `held` is (session, until)
 
+    def batched(self) -> AbstractContextManager[None]:
+        """Return a context manager inside which this thread's calls and messages are collected, and then sent together.
+
+        The calls usually share one log entry. Use the `_future` methods inside the block, and wait for them after it.
+        """
+        return nullcontext() if self._raft is None else self._raft.batched()
+
     def send(self, peer: str, data: bytes) -> None:
         """Send a message to a connected node's `on_message`, outside the Raft log. This never waits.
 
         Messages to one peer arrive in order and at most once. A message is dropped silently if there is no connection
-        to the peer, if the peer's version has no messages, or if too much data is already queued.
+        to the peer, or if too much data is already queued.
 
         Args:
             peer: The address of a node in `linked`.

@@ -123,7 +123,6 @@ class LedgerCalls:
             is_membership_change=operation.is_membership_change,
             urgent=operation.urgent,
             mergeable=operation.mergeable,
-            opcode=operation.opcode,
         )
 
     def start_all(self, operations: Sequence[Operation[list[Item]]], timeout_s: float) -> Future[list[Item]]:

@@ -142,7 +142,6 @@ class Operation(Generic[Answer]):
     is_membership_change: bool = False  # such a command needs a log entry of its own
     urgent: bool = False  # flush the entry before acknowledging it, in any sync mode
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
-    opcode: int = 0  # set only if version 0.1 lacks the command, to refuse it until all members support it
 
 
 def barrier() -> Operation[None]:
@@ -286,7 +285,6 @@ def unbind(value: str) -> Operation[UnbindAnswer]:
         command=lambda _: [Opcode.UNBIND, value],
         read=lambda raw: UnbindAnswer(key=raw[0] or None, is_free=raw[1]),
         size_bytes=COMMAND_BYTES + 4 * len(value),
-        opcode=Opcode.UNBIND,
     )
 
 
@@ -312,7 +310,6 @@ def share(rows: Sequence[ShareRow]) -> Operation[list[int]]:
         read=list,
         size_bytes=COMMAND_BYTES + sum(40 + 4 * len(name) for name, *_ in plain),
         needs_session=True,
-        opcode=Opcode.SHARE,
     )
 
 

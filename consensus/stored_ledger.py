@@ -12,7 +12,7 @@ import os
 import shutil
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from quorate.consensus.errors import DataDirectoryError
@@ -20,10 +20,9 @@ from quorate.consensus.ledger.bindings import Binding
 from quorate.consensus.ledger.commands import Entry, decode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.table import Table
-from quorate.consensus.raft.membership import MEMBERSHIP
 from quorate.consensus.raft.recovery import load_membership_history, reconcile_journal
-from quorate.consensus.replica.replica import REGULAR
-from quorate.consensus.storage.directory import IDENTITY_NAME, lock_directory, open_storage
+from quorate.consensus.replica.replica import ledger_entry
+from quorate.consensus.storage.directory import IDENTITY_NAME, Storage, lock_directory, open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import Damaged, FileKind, LogEntry, read_header
@@ -144,21 +143,22 @@ class StoredLedger:
         moved = _move_away(directory) if directory.exists() else None
         directory.mkdir(parents=True)
         self._ledger.members.voters = (node,)
-        storage = open_storage(
-            DirectoryDisk(directory),
-            cluster=self.cluster,
-            node=node,
-            founders=(node,),
-            sync=SyncMode.ALWAYS,
-            boot_id="",
-        )
-        try:
+        with self._open_storage(directory, node, founders=(node,)) as storage:
             self._write(storage.snapshots, (node,))
             _, _, last_term = self._last
             storage.journal.setCurrentTerm(last_term, None)  # the next leader's term must exceed all in the log
+        return moved
+
+    @contextlib.contextmanager
+    def _open_storage(self, directory: Path, node: str, founders: tuple[str, ...]) -> Iterator[Storage]:
+        disk = DirectoryDisk(directory)
+        storage = open_storage(
+            disk, cluster=self.cluster, node=node, founders=founders, sync=SyncMode.ALWAYS, boot_id=""
+        )
+        try:
+            yield storage
         finally:
             storage.journal._destroy()
-        return moved
 
     def _write(self, store: SnapshotStore, members: tuple[str, ...]) -> None:
         """Write the ledger to `store` as a snapshot with these members."""
@@ -185,15 +185,7 @@ class StoredLedger:
                 (copied / IDENTITY_NAME).read_bytes(), FileKind.IDENTITY, name=str(path), cluster=None, node=None
             )
             self.cluster, self.node = header.cluster, header.node
-            storage = open_storage(
-                DirectoryDisk(copied),
-                cluster=self.cluster,
-                node=self.node,
-                founders=(),
-                sync=SyncMode.ALWAYS,
-                boot_id="",
-            )
-            try:
+            with self._open_storage(copied, self.node, founders=()) as storage:
                 start = storage.snapshots.newest()
                 reconcile_journal(storage.journal, start)
                 if start is not None:
@@ -203,29 +195,19 @@ class StoredLedger:
                 if len(entries) < 2:
                     raise DataDirectoryError(f"{path} holds no ledger yet: its node has never had a leader")
                 for command, index, term in entries:
-                    if index > applied and (data := _entry_bytes(command)) is not None:
+                    if index > applied and (data := ledger_entry(command)) is not None:
                         self._ledger.apply(data, term)
                 self.members = load_membership_history(storage.journal, storage.founders, start).current
                 self._before, self._last = entries[-2:]
                 self._advance_time(entries[-RECENT_ENTRIES:])
-            finally:
-                storage.journal._destroy()
 
     def _advance_time(self, entries: Sequence[LogEntry]) -> None:
         """Advance `time_ms` to the latest time in any of the entries, since the proposers' clocks may disagree."""
         for command, _, _ in entries:
-            if (data := _entry_bytes(command)) is not None:
+            if (data := ledger_entry(command)) is not None:
                 with contextlib.suppress(ValueError):
                     entry: Entry = decode_entry(data)
                     self.time_ms = max(self.time_ms, entry.time_ms)
-
-
-def _entry_bytes(command: bytes) -> bytes | None:
-    """Return the ledger's part of a log entry, or `None` for one of pysyncobj's own entries."""
-    kind = command[:1]
-    if kind == REGULAR:
-        return command[2:]  # after the bytes for the kind and the urgency
-    return command[1:] if kind == MEMBERSHIP else None
 
 
 def _move_away(directory: Path) -> Path:

@@ -17,7 +17,7 @@ The code has four groups, and the docstring of each says where to start reading:
 `Executor` is imported on first use, so that handler modules and clients start without loading the scheduler.
 """
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from quorate.executor.engine.source_versions import SourceState, SourceStatistics
 from quorate.executor.errors import (
@@ -87,6 +87,7 @@ from quorate.executor.values.task import (
     Task,
 )
 from quorate.executor.values.typed_values.conversion import convert
+from quorate.lazy_names import lazy_names
 
 if TYPE_CHECKING:
     from quorate.executor.engine.executor import Executor
@@ -170,14 +171,7 @@ __all__ = [
 ]
 
 
-def __getattr__(name: str) -> Any:
-    """Import `Executor` on first use (PEP 562)."""
-    if name != "Executor":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    from quorate.executor.engine.executor import Executor
-
-    globals()[name] = Executor
-    return Executor
+__getattr__ = lazy_names(globals(), {"engine.executor": ("Executor",)})
 
 
 if __name__ == "executor":  # imported from a checkout under its old top-level name

@@ -38,10 +38,11 @@ from quorate.executor.running.worker_process.reporting.batch_outcomes import bat
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.reporting.output import Capture, Output
 from quorate.executor.running.worker_process.reporting.task_log import TaskLog
+from quorate.executor.running.worker_process.task_context import context_of
 from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.annotations import signature_of
 from quorate.executor.values.encoding.payload import decode_value, encode_value
-from quorate.executor.values.task import Answer, CheckResult, Progress, Sample
+from quorate.executor.values.task import Answer, CheckResult, Progress, Sample, Task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,12 +54,14 @@ class Ran:
         progress: Every progress report, including those that a worker would drop because they are too frequent.
         output: The last part of the text that the handler printed and logged.
         sample: Time and memory measurements of the run.
+        cost: The last value passed to `Context.correct_cost`, or `None`.
     """
 
     value: Any
     progress: tuple[Progress, ...]
     output: str
     sample: Sample
+    cost: int | None = None
 
 
 def run(
@@ -98,13 +101,12 @@ def run(
     registration = _registered(function)
     call = HandlerCall(registration, registration.declaration.name)
     reports: list[Progress] = []
-    context = Context(
-        key=key,
-        attempt=attempt,
-        handler=call.handler,
-        kind=kind,
-        is_last_attempt=call.retry is None or attempt >= call.retry.max_attempts,
+    costs: list[int | None] = [None]
+    context = context_of(
+        Task(0, key, attempt, call.handler, b"", kind, answered=attempt - 1),
+        call.retry,
         report=lambda done, total, note: reports.append(Progress(seq=0, key=key, done=done, total=total, note=note)),
+        report_cost=costs.append,
     )
     try:
         encoded = encode_for(function, args, kwargs)
@@ -134,7 +136,11 @@ def run(
     except InvalidCall as unfinished:
         raise HandlerError(str(unfinished)) from None
     return Ran(
-        value=decode_value(encode_value(value)), progress=tuple(reports), output=capture.take() or "", sample=sample
+        value=decode_value(encode_value(value)),
+        progress=tuple(reports),
+        output=capture.take() or "",
+        sample=sample,
+        cost=costs[-1],
     )
 
 
@@ -190,15 +196,10 @@ def _registered(function: Callable[..., Any]) -> RegisteredHandler:
         if qualified_name(each.function) == qualified_name(function):
             is_async = inspect.iscoroutinefunction(function)  # a decorator above @handler may change it
             return replace(each, function=function, declaration=replace(each.declaration, is_async=is_async))
-    signature = signature_of(function)
-    return RegisteredHandler(
-        declaration=Handler(
-            name=getattr(function, "__name__", "function"), is_async=inspect.iscoroutinefunction(function)
-        ),
-        function=function,
-        signature=signature,
-        wants_context="context" in signature.parameters,
+    declaration = Handler(
+        name=getattr(function, "__name__", "function"), is_async=inspect.iscoroutinefunction(function)
     )
+    return RegisteredHandler(declaration=declaration, function=function, signature=signature_of(function))
 
 
 @contextmanager

@@ -1,7 +1,7 @@
 """The read-only values that clients return, such as a node's report or a page of dead tasks."""
 
 from quorate.cluster.values.schedule import Schedule
-from quorate.cluster.values.task import OutputView, ProgressView
+from quorate.cluster.values.task import OutputView, ProgressView, TaskDescription
 from quorate.cluster.values.views import (
     AttemptView,
     BacklogView,
@@ -43,6 +43,7 @@ from quorate.cluster.values.views import (
     SettledPage,
     SettledView,
     SourceView,
+    TenantUseView,
     UnfinishedPage,
     UnfinishedView,
     WaitingView,
@@ -93,6 +94,8 @@ __all__ = [
     "SettledPage",
     "SettledView",
     "SourceView",
+    "TaskDescription",
+    "TenantUseView",
     "UnfinishedPage",
     "UnfinishedView",
     "WaitingView",

@@ -3,6 +3,7 @@
 A `type: ignore` marks a call that must be rejected, because mypy reports the comment if it is not needed.
 """
 
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, assert_type
 
@@ -78,6 +79,32 @@ async def asyncio_results_have_the_same_types(client: AsyncClient) -> None:
     assert_type(await (await client.submit(charge, 1)).result(), dict[str, Any])
     assert_type(await (await client.submit(count_words, "text")).result(), dict[str, int])
     assert_type(await (await client.options(priority="high").submit(report, 3, "sales")).result(), str)
+
+
+def groups_have_the_same_types(client: Client, either: str | Callable[..., Any]) -> None:
+    assert_type(client.submit_many(charge, [(1,)])[0].result(), dict[str, Any])
+    assert_type(client.submit_many(charge, [(1,)]).values(), list[dict[str, Any]])
+    assert_type(client.submit_many(summarize, [["text"]]).values(), list[dict[str, Any]])
+    assert_type(client.submit_many(charge_all, [([1],)]).values(), list[Any])
+    assert_type(client.submit_many(bounds, [{"numbers": [1]}]).values(), list[list[Any]])
+    assert_type(client.submit_many(count_words, [("text",)]).values(), list[dict[str, int]])
+    assert_type(client.options(priority="high").submit_many(report, [(3, "sales")]).values(), list[str])
+    assert_type(client.submit_many(embed, [("text",)]).values(), list[Any])
+    assert_type(client.submit_many(fetch, [("url",)]).values(), list[Any])
+    assert_type(client.submit_many("charge", [(1,)]).values(), list[Any])
+    assert_type(client.submit_many(either, [(1,)]).values(), list[Any])
+    assert_type(client.group([1]).values(), list[Any])
+
+
+async def asyncio_groups_have_the_same_types(client: AsyncClient) -> None:
+    assert_type(await (await client.submit_many(charge, [(1,)]))[0].result(), dict[str, Any])
+    assert_type(await (await client.options(cost=2).submit_many(report, [(3, "sales")])).values(), list[str])
+    assert_type(await (await client.submit_many(embed, [("text",)])).values(), list[Any])
+
+
+def options_and_arguments_may_be_computed(client: Client, priority: str, calls: list[Sequence[Any]]) -> None:
+    """A type that rejected a misspelled priority or a wrong tuple would reject these correct calls too."""
+    client.options(priority=priority).submit_many(charge, calls)
 
 
 def each_form_of_handler_is_accepted(client: Client, outbox: Outbox) -> None:

@@ -1,4 +1,4 @@
-"""Downloads Kafka and, with `--slow`, builds the workers in Go and Java.
+"""Downloads Kafka and, with `--slow`, builds the workers in Go and Java and downloads the model of an example.
 
 On a fresh machine this takes minutes of CPU time, which must not count against the timeouts of the first tests. The
 tests report a missing tool themselves.
@@ -11,10 +11,11 @@ import sys
 
 import pytest
 
+from examples.documents.model import model_files
 from quorate.cluster.local.kafka_jars import BrokerError, kafka_jars
 from tests.contracts.runners.remote import go_worker, java_worker
 
 if __name__ == "__main__":
-    for step in (kafka_jars, go_worker, java_worker) if "--slow" in sys.argv else (kafka_jars,):
-        with contextlib.suppress(BrokerError, pytest.skip.Exception):
+    for step in (kafka_jars, go_worker, java_worker, model_files) if "--slow" in sys.argv else (kafka_jars,):
+        with contextlib.suppress(BrokerError, OSError, pytest.skip.Exception):
             step()

@@ -13,8 +13,9 @@ from contextlib import contextmanager
 
 from bench.harness.backlog import fresh_prefix
 from bench.harness.open_loop import open_loop
+from quorate.cluster.kafka.consuming.whole_topics import whole_topics_consumer
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
-from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer, whole_topics_consumer
+from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
 
 TIMEOUT_S = 30.0
 TIMESTAMP = struct.Struct(">Q")  # nanoseconds of time.monotonic

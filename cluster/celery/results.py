@@ -128,7 +128,7 @@ class AsyncResult:
     def traceback(self) -> str | None:
         """The error and traceback of a failed task, or None."""
         status = self._status()
-        return None if status is None or status.error is None else without_note(status.error)
+        return None if status is None or status.error is None else without_note(status.full_error)
 
     def ready(self) -> bool:
         """Return whether the state is SUCCESS, FAILURE or REVOKED."""

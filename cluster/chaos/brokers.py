@@ -11,6 +11,7 @@ import random
 import signal
 import time
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import psutil
@@ -35,19 +36,11 @@ class Brokers:
     def __init__(self, folder: Path, count: int, listener_names: Sequence[str], advertised_host: str) -> None:
         listeners = dict.fromkeys(listener_names, "PLAINTEXT")
         properties = MULTI_BROKER_PROPERTIES if count > 1 else {}
-        self._first = DevBroker(
-            folder / "broker", listeners=listeners, listeners_dialled_at=advertised_host, properties=properties
-        )
-        self._others = [
-            DevBroker(
-                folder / f"broker{number}",
-                listeners=listeners,
-                listeners_dialled_at=advertised_host,
-                properties=properties,
-                joins=self._first,
-            )
-            for number in range(2, count + 1)
-        ]
+        new = partial(DevBroker, listeners=listeners, listeners_dialled_at=advertised_host, properties=properties)
+        self._first = new(folder / "broker")
+        self._others = [new(folder / f"broker{number}", joins=self._first) for number in range(2, count + 1)]
+        self._all = [self._first, *self._others]
+        self._silent: list[DevBroker] = []
 
     @property
     def bootstrap(self) -> str:
@@ -72,6 +65,16 @@ class Brokers:
     def signal_first(self, signum: signal.Signals) -> None:
         _signal(self._first, signum)
 
+    def silence_one(self) -> None:
+        """Freeze a broker other than the controller."""
+        self._silent.append(random.choice(self._others))
+        _signal(self._silent[-1], signal.SIGSTOP)
+
+    def restart_silent(self) -> None:
+        while self._silent:
+            self._silent.pop().kill()
+        self.start()
+
     def kill_with_unreplicated_records(self) -> None:
         """Kill a broker other than the controller, pausing the rest so that its last records are not replicated."""
         victim = random.choice(self._others)
@@ -84,10 +87,6 @@ class Brokers:
         finally:
             for broker in paused:
                 _signal(broker, signal.SIGCONT)
-
-    @property
-    def _all(self) -> list[DevBroker]:
-        return [self._first, *self._others]
 
 
 def _signal(broker: DevBroker, signum: signal.Signals) -> None:

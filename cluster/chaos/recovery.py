@@ -18,11 +18,12 @@ from quorate.cluster.chaos.load.workload import LIMIT, read_effects
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.client.call_parts import key_parts
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import TaskState
 
-READY_TIMEOUT_S = 30.0  # time for all nodes to become ready after the last fault
-RECOVERY_TIMEOUT_S = 60.0  # time for all tasks to finish after the last fault
+READY_WAIT_S = 30.0  # the longest wait for all nodes before the backlog is released
+RECOVERY_TIMEOUT_S = 60.0  # time for all nodes to become ready and all tasks to finish after the last fault
 FINAL_LOAD_S = 2.0  # final period of load on the recovered cluster
 POLL_S = 0.5
 CLIENT_TIMEOUT_S = 10.0
@@ -34,7 +35,7 @@ def await_recovery(
 ) -> History:
     """Wait up to `RECOVERY_TIMEOUT_S` for the cluster to recover and finish all tasks. Return the history so far."""
     deadline = time.monotonic() + RECOVERY_TIMEOUT_S
-    unready_nodes = sandbox.await_ready(time.monotonic() + READY_TIMEOUT_S)
+    unready_nodes = sandbox.await_ready(time.monotonic() + READY_WAIT_S)
     backlog_released_s = time.time()
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         release_backlog(client, deadline)
@@ -47,13 +48,10 @@ def await_recovery(
     task_types = {submit.key: submit.task_type for submit in submitter.accepted if submit.key not in at_risk}
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         states = _await_settled(client, task_types, deadline)
-        unsettled = [
-            key
-            for key, task_type in task_types.items()
-            if not is_settled(task_type, states.get(key, TaskState.UNKNOWN))
-        ]
+        unsettled = _unsettled(task_types, states)
         explanations = _explain(client, unsettled[:EXPLAINED_MAX])
         schedule_firings = end_schedule(client, effects, max(deadline, time.monotonic() + CLIENT_TIMEOUT_S))
+    unready_nodes = unready_nodes and sandbox.await_ready(deadline)
     sandbox.orders.end(partial(read_effects, effects), deadline)
     retried = {submit.number for submit in submitter.accepted if task_types.get(submit.key) is TaskType.RETRIED}
     dead_retries.await_effects(retried, effects, deadline)
@@ -86,14 +84,12 @@ def _await_settled(client: Client, task_types: Mapping[int, TaskType], deadline:
     """
     states: dict[int, TaskState] = {}
     unsettled = list(task_types)
-    while unsettled:
+    for _ in polling(deadline - time.monotonic(), POLL_S):
         with suppress(QuorateError):
             for part in key_parts(unsettled):  # each has its own timeout, because it may wait for a slow broker
                 states |= {status.key: status.state for status in client.statuses(part)}
-        unsettled = [key for key in unsettled if not is_settled(task_types[key], states.get(key, TaskState.UNKNOWN))]
-        if time.monotonic() >= deadline:
+        if not (unsettled := _unsettled(task_types, states)):
             break
-        time.sleep(POLL_S if unsettled else 0.0)
     return states
 
 
@@ -106,3 +102,7 @@ def _explain(client: Client, keys: Sequence[int]) -> dict[int, str]:
         except QuorateError as error:
             explanations[key] = str(error)
     return explanations
+
+
+def _unsettled(task_types: Mapping[int, TaskType], states: Mapping[int, TaskState]) -> list[int]:
+    return [key for key, kind in task_types.items() if not is_settled(kind, states.get(key, TaskState.UNKNOWN))]

@@ -7,7 +7,7 @@ earliest of them have the highest latency. All text is escaped.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from html import escape
 
 from quorate.cluster.chaos.checking.history import InjectedFault
@@ -20,6 +20,7 @@ BROKER = "broker"
 LEFT, RIGHT, ROW, PLOT = 90, 20, 24, 260
 WIDTH_MIN, WIDTH_MAX, PIXELS_PER_S = 1100, 30_000, 7
 SHORTEST_S, LONGEST_S = 0.001, 100.0  # range of the latency axis
+WAIT_LABELS = {0.001: "1 ms", 0.01: "10 ms", 0.1: "0.1 s", 1.0: "1 s", 10.0: "10 s", 100.0: "100 s"}
 DOTS_MAX = 20_000
 VIOLATIONS_MAX = 200
 TICKS_S = (5, 10, 30, 60, 300, 600, 3600)  # the possible intervals between the labels of the time axis
@@ -129,14 +130,7 @@ class _Chart:
         """Draw the row names, the latency lines and the labels of the time axis."""
         for index, name in enumerate(self._rows):
             yield f'<text x="0" y="{ROW * index + 16}">{name}</text>'
-        for wait_s, label in (
-            (0.001, "1 ms"),
-            (0.01, "10 ms"),
-            (0.1, "0.1 s"),
-            (1.0, "1 s"),
-            (10.0, "10 s"),
-            (100.0, "100 s"),
-        ):
+        for wait_s, label in WAIT_LABELS.items():
             y = self._y(wait_s)
             yield f'<text x="0" y="{y + 4:.1f}">{label}</text><line x1="{LEFT}" x2="{LEFT + self._width:.0f}" y1="{y:.1f}" y2="{y:.1f}"/>'
         step_s = next((step for step in TICKS_S if self._length_s / step <= TICKS_MAX), TICKS_S[-1])
@@ -171,10 +165,5 @@ class _Chart:
                 yield f'<circle class="mark" cx="{self._x(due[key]):.1f}" cy="{y:.1f}" r="5"><title>{escape(message)}</title></circle>'
 
     def _violations_by_key(self) -> dict[int, str]:
-        found: Sequence[tuple[int, str]] = [
-            (key, violation.message)
-            for violations in self._result.violations.values()
-            for violation in violations[:VIOLATIONS_MAX]
-            for key in violation.keys
-        ]
-        return dict(found)
+        shown = (violation for found in self._result.violations.values() for violation in found[:VIOLATIONS_MAX])
+        return {key: violation.message for violation in shown for key in violation.keys}

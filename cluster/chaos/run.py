@@ -270,14 +270,9 @@ def _unexpected_exits(sandbox: Sandbox) -> list[InjectedFault]:
     exited, now_s = sandbox.exited_nodes(), time.time()
     expected = [name for name in exited if sandbox.is_exit_expected(name)]
     sandbox.start(list(exited))
+    event = partial(InjectedFault, kind=UNEXPECTED_EXIT, began_s=now_s, ended_s=now_s)
     return [
-        InjectedFault(
-            kind=UNEXPECTED_EXIT,
-            names=(name,),
-            began_s=now_s,
-            ended_s=now_s,
-            trouble=f"unexpected exit; last log line: {last_line}",
-        )
+        event(names=(name,), trouble=f"unexpected exit; last log line: {last_line}")
         for name, last_line in exited.items()
         if name not in expected
     ]
@@ -335,10 +330,9 @@ def _inject(planned: PlannedFault, kind: Fault, names: tuple[str, ...], sandbox:
 def _isolated_environment(settings: dict[str, str]) -> Generator[None, None, None]:
     """Temporarily replace the `QUORATE_*` environment variables, which configure a real cluster, with `settings`."""
     before = dict(os.environ)
-    for name in [
-        variable for variable in before if variable.startswith(SETTING_PREFIX) and variable not in INHERITED_VARIABLES
-    ]:
-        del os.environ[name]
+    for name in before:
+        if name.startswith(SETTING_PREFIX) and name not in INHERITED_VARIABLES:
+            del os.environ[name]
     os.environ.update(settings)
     try:
         yield

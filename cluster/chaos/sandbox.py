@@ -24,7 +24,8 @@ from quorate.cluster.chaos.injection.machines import SimulatedMachines
 from quorate.cluster.chaos.injection.network import Network
 from quorate.cluster.chaos.load.orders import Orders
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.cluster_file import is_running, last_log_line, node_named, read_state
+from quorate.cluster.clocks import polling
+from quorate.cluster.local.cluster_file import last_log_line, node_named, process_of, read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.processes import children_of, send_signal
 from quorate.cluster.values.errors import QuorateError, Unavailable
@@ -78,6 +79,9 @@ class Sandbox:
     def close(self) -> None:
         self._client.close()
 
+    def address_of(self, name: str) -> str:
+        return self.addresses.split(",")[self.names.index(name)]
+
     def views(self) -> list[NodeView]:
         """Return the status report of each node that answers."""
         try:
@@ -87,14 +91,10 @@ class Sandbox:
 
     def leader(self) -> str | None:
         """Return the leader's name, or None if there is none within `LEADER_WITHIN_S`."""
-        deadline = time.monotonic() + LEADER_WITHIN_S
-        while True:
-            leaders = [view for view in self.views() if view.is_leader]
-            if leaders:
+        for _ in polling(LEADER_WITHIN_S, POLL_S):
+            if leaders := [view for view in self.views() if view.is_leader]:
                 return max(leaders, key=lambda view: view.term).name
-            if time.monotonic() >= deadline:
-                return None
-            time.sleep(POLL_S)
+        return None
 
     def await_ready(self, deadline: float) -> list[str]:
         """Wait until all nodes are ready or the monotonic `deadline` passes. Return the unready ones with reasons."""
@@ -160,8 +160,7 @@ class Sandbox:
 
     def submit_large_tasks(self, name: str) -> None:
         """Submit large tasks that do nothing, to make the node allocate memory."""
-        address = node_named(read_state(self._cluster.directory), name)["api"]
-        with suppress(QuorateError), Client(address, timeout_s=LARGE_SUBMIT_TIMEOUT_S) as client:
+        with suppress(QuorateError), Client(self.address_of(name), timeout_s=LARGE_SUBMIT_TIMEOUT_S) as client:
             client.submit_many("chaos_burden", [(bytes(LARGE_TASK_BYTES),)] * 100)
 
     def _limit(self, name: str, resource: int, new_limit: Callable[[psutil.Process], int]) -> None:
@@ -183,12 +182,11 @@ class Sandbox:
 
     def await_exits(self, names: Sequence[str]) -> None:
         """Wait for these nodes to exit, without sending a signal. Raises `Unavailable` on timeout."""
-        deadline = time.monotonic() + LEDGER_TIMEOUT_S
-        while running := [name for name in names if self._process(name) is not None]:
-            if time.monotonic() >= deadline:
-                raise Unavailable(f"{', '.join(running)} did not exit within {LEDGER_TIMEOUT_S:g} s")
+        for _ in polling(LEDGER_TIMEOUT_S, POLL_S):
+            if not (running := [name for name in names if self._process(name) is not None]):
+                return
             self.restart_expected_exits(exclude=names)
-            time.sleep(POLL_S)
+        raise Unavailable(f"{', '.join(running)} did not exit within {LEDGER_TIMEOUT_S:g} s")
 
     def remove_ledger(self, name: str) -> None:
         """Delete the ledger of a stopped node."""
@@ -230,39 +228,29 @@ class Sandbox:
 
     def await_ledgers(self, names: Sequence[str]) -> None:
         """Wait until these nodes have a session, which shows that their ledgers caught up. Raises `Unavailable`."""
-        deadline = time.monotonic() + LEDGER_TIMEOUT_S
-        while not {view.name for view in self.views() if view.session is not None}.issuperset(names):
-            if time.monotonic() >= deadline:
-                raise Unavailable(
-                    f"{', '.join(names)} did not copy the ledger from the other nodes within {LEDGER_TIMEOUT_S:g} s"
-                )
+        for _ in polling(LEDGER_TIMEOUT_S, POLL_S):
+            if {view.name for view in self.views() if view.session is not None}.issuperset(names):
+                return
             self.restart_expected_exits()
-            time.sleep(POLL_S)
+        raise Unavailable(
+            f"{', '.join(names)} did not copy the ledger from the other nodes within {LEDGER_TIMEOUT_S:g} s"
+        )
 
     def worker(self, name: str) -> psutil.Process | None:
         """Return a worker process of this node, or None if it has none within `WORKER_WITHIN_S`."""
-        deadline = time.monotonic() + WORKER_WITHIN_S
-        while True:
+        for _ in polling(WORKER_WITHIN_S, POLL_S):
             node = self._process(name)
             worker_pids = {pid for view in self.views() if view.name == name for pid in view.worker_pids}
-            workers = [child for child in children_of(node) if child.pid in worker_pids] if node is not None else []
-            if workers:
+            if node is not None and (workers := [child for child in children_of(node) if child.pid in worker_pids]):
                 return workers[0]
-            if time.monotonic() >= deadline:
-                return None
-            time.sleep(POLL_S)
+        return None
 
     def _folder(self, name: str) -> Path:
         return Path(node_named(read_state(self._cluster.directory), name)["data_dir"])
 
     def processes(self) -> dict[str, psutil.Process]:
         """Return the process of each running node."""
-        found = {name: self._process(name) for name in self.names}
-        return {name: process for name, process in found.items() if process is not None}
+        return {name: process for name in self.names if (process := self._process(name)) is not None}
 
     def _process(self, name: str) -> psutil.Process | None:
-        node = node_named(read_state(self._cluster.directory), name)
-        try:
-            return psutil.Process(node["pid"]) if is_running(node) else None
-        except psutil.NoSuchProcess:
-            return None
+        return process_of(node_named(read_state(self._cluster.directory), name))

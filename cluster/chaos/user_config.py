@@ -39,15 +39,12 @@ def load_user_settings(file: Path) -> tuple[NodeSettings, list[str]]:
     values = read_settings(file, {setting.name for setting in known}, boolean_names)
     used: dict[str, Any] = {}
     for name in values.keys() & USED_SETTINGS:
+        value, kind = values[name], USED_SETTINGS[name]
         try:
-            used[name] = (
-                parse_duration(values[name], name) if name.endswith("_s") else USED_SETTINGS[name](values[name])
-            )
+            used[name] = parse_duration(value, name) if name.endswith("_s") else kind(value)
         except (ValueError, Refused):
-            expected = (
-                "a whole number" if USED_SETTINGS[name] is int else "a number of seconds, or a duration such as 5m"
-            )
-            raise SettingsError(f"--config {file}: {name} must be {expected}, not {values[name]!r}") from None
+            expected = "a whole number" if kind is int else "a number of seconds, or a duration such as 5m"
+            raise SettingsError(f"--config {file}: {name} must be {expected}, not {value!r}") from None
     # The entries of a TOML table, such as "kafka.client.id", are reported under the table's name.
     ignored = {name.partition(".")[0] for name in values.keys() - USED_SETTINGS}
     return replace(DEFAULTS, **used).checked(), sorted(ignored)

@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial, wraps
-from inspect import Parameter, Signature, signature
+from inspect import Parameter, signature
 from pathlib import Path
 from typing import Any
 
+from quorate.cluster.cli.derived_options import Command, with_parameters
 from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, reporting_errors
 from quorate.cluster.client.call_parts import KEYS_BLOCK
 
-Command = Callable[..., None]
-CLUSTER_OPTIONS = (("api", ApiOption), ("directory", DirOption))
+CLUSTER_PARAMETERS = (
+    Parameter("api", Parameter.KEYWORD_ONLY, default=None, annotation=ApiOption),
+    Parameter("directory", Parameter.KEYWORD_ONLY, default=None, annotation=DirOption),
+)
 
 
 def with_client(command: Command) -> Command:
@@ -33,15 +36,5 @@ def _add_client(keys_block: int, command: Command) -> Command:
         with reporting_errors(), client_for(api, directory, keys_block=keys_block) as client:
             command(client, **options)
 
-    _client_parameter, *own_parameters = [
-        parameter.replace(kind=Parameter.KEYWORD_ONLY)
-        for parameter in signature(command, eval_str=True).parameters.values()
-    ]
-    cluster_parameters = [
-        Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=annotation)
-        for name, annotation in CLUSTER_OPTIONS
-    ]
-    del wrapper.__wrapped__  # otherwise Typer would read the wrapped function's type hints
-    wrapper.__annotations__ = {}
-    wrapper.__signature__ = Signature([*own_parameters, *cluster_parameters])  # type: ignore[attr-defined]
-    return wrapper
+    _client_parameter, *own_parameters = signature(command, eval_str=True).parameters.values()
+    return with_parameters(wrapper, [*own_parameters, *CLUSTER_PARAMETERS])

@@ -7,39 +7,43 @@ whose name ends in `_s` takes a duration.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import MISSING, Field, fields
 from functools import wraps
 from inspect import Parameter, Signature, signature
-from typing import Annotated, Any, get_type_hints
+from typing import Annotated, Any, cast, get_type_hints
 
 import typer
 
 from quorate.cluster.cli.outcome import duration_option
 
+Command = Callable[..., None]
 
-def with_options_of(settings: type) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    """Turn `command(settings, ...)` into a command with an option per field, followed by its own parameters."""
 
-    def derive(command: Callable[..., None]) -> Callable[..., None]:
-        hints = get_type_hints(settings)
-        option_fields = [field for field in fields(settings) if "help" in field.metadata]
-        # The command's first parameter receives the settings, so it is not an option.
-        parameters = list(signature(command, eval_str=True).parameters.values())[1:]
+def expanding(name: str, parameters: Collection[Parameter], build: Callable[..., Any]) -> Callable[[Command], Command]:
+    """Replace a command's parameter `name` with `parameters`. The command receives `build(**their_values)`."""
 
+    def derive(command: Command) -> Command:
         @wraps(command)
-        def derived(**options: Any) -> None:
-            values = {field.name: _value(field, options.pop(field.name)) for field in option_fields}
-            command(settings(**values), **options)
+        def derived(*args: Any, **options: Any) -> None:
+            values = {one.name: options.pop(one.name) for one in parameters}
+            command(*args, **{name: build(**values)}, **options)
 
-        del derived.__wrapped__  # otherwise Typer would read the wrapped function's type hints
-        derived.__annotations__ = {}
-        derived.__signature__ = Signature(  # type: ignore[attr-defined]
-            [*_parameters(option_fields, hints), *(param.replace(kind=Parameter.KEYWORD_ONLY) for param in parameters)]
-        )
-        return derived
+        own = signature(command, eval_str=True).parameters.values()
+        expanded = [new for old in own for new in (parameters if old.name == name else [old])]
+        return with_parameters(derived, expanded)
 
     return derive
+
+
+def with_options_of(settings: type) -> Callable[[Command], Command]:
+    """Turn `command(settings, ...)` into a command with an option per field, followed by its own parameters."""
+    option_fields = [field for field in fields(settings) if "help" in field.metadata]
+
+    def build(**options: Any) -> Any:
+        return settings(**{field.name: _value(field, options[field.name]) for field in option_fields})
+
+    return expanding("settings", list(_parameters(option_fields, get_type_hints(settings))), build)
 
 
 def _parameters(option_fields: list[Field[Any]], hints: dict[str, Any]) -> Iterator[Parameter]:
@@ -67,3 +71,11 @@ def _value(field: Field[Any], value: Any) -> Any:
     if field.metadata.get("are_words"):
         return tuple(shlex.split(value))
     return tuple(part.strip() for part in value.split(",") if part.strip())
+
+
+def with_parameters(wrapper: Any, parameters: Iterable[Parameter]) -> Command:
+    """Make Typer see these parameters instead of those of the function that `wrapper` wraps."""
+    del wrapper.__wrapped__
+    wrapper.__annotations__ = {}
+    wrapper.__signature__ = Signature([one.replace(kind=Parameter.KEYWORD_ONLY) for one in parameters])
+    return cast(Command, wrapper)

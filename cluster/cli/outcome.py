@@ -11,7 +11,7 @@ from collections.abc import Generator
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import typer
 
@@ -22,6 +22,8 @@ from quorate.cluster.local.cluster_file import api_addresses
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, SettingsError, Unavailable, WaitTimeout
 from quorate.cluster.values.task_ids import parse_key
+
+View = TypeVar("View")
 
 EXIT_FAILED = 1
 EXIT_REFUSED = 2
@@ -62,6 +64,7 @@ DirOption = Annotated[
 ]
 JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JSON.")]
 TimeoutOption = Annotated[float, duration_option("--timeout", "How long to wait, such as 30s or 5m.")]
+NodeArgument = Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")]
 WhoOption = Annotated[str | None, typer.Option("--who", help="Name to record for this change. Default: USER@HOST.")]
 KeyArgument = Annotated[int, key_argument("Key of the task.")]
 KeysArgument = Annotated[list[int], key_argument("Keys of the tasks.")]
@@ -102,6 +105,13 @@ def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEY
     if not addresses:
         raise SettingsError("no cluster given: use --api HOST:PORT or --dir DIRECTORY, or set QUORATE_API")
     return Client(addresses, keys_block=keys_block)
+
+
+def answered(views: list[View]) -> list[View]:
+    """Return the nodes' reports. Raises `Unavailable` if there is none."""
+    if not views:
+        raise Unavailable(NO_NODE)
+    return views
 
 
 def seconds(value_s: float) -> str:

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import json
 import sys
-from typing import Any
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, TypeVar
 
 import typer
 from rich.console import Console
-from rich.table import Table
+from rich.table import Column, Table
 from rich.text import Text
 
 from quorate.executor.internal_api import printable, printable_json
 
 WIDTH = 140  # columns, when the output goes to a file or another program
+Row = TypeVar("Row")
+Columns = Mapping[str, Callable[[Row], object]]  # by title, the function that returns a row's cell
 
 
 class PlainConsole(Console):
@@ -31,6 +34,24 @@ def echo(text: object, *, err: bool = False, nl: bool = True) -> None:
     typer.echo(printable(str(text)), err=err, nl=nl)
 
 
+def new_table(
+    *columns: str, rows: Iterable[Iterable[object]] = (), wrapped: Sequence[str] = (), **options: Any
+) -> Table:
+    """Return a table of `columns`, followed by the `wrapped` columns, which are the only ones whose text may wrap."""
+    table = Table(*(Column(title, no_wrap=True) for title in columns), *wrapped, **options)
+    for row in rows:
+        table.add_row(*map(str, row))
+    return table
+
+
+def table_of(rows: Iterable[Row], columns: Columns[Row], wrapped: str = "", **options: Any) -> Table:
+    """Return a table with a cell per row and column. Only the cells of the `wrapped` column may have several lines."""
+    table = Table(*(Column(title, no_wrap=title != wrapped) for title in columns), **options)
+    for row in rows:
+        table.add_row(*(str(cell(row)) for cell in columns.values()))
+    return table
+
+
 def print_table(table: Table) -> None:
     """Print a table as wide as the terminal, or `WIDTH` columns wide into a file or pipe."""
     PlainConsole(width=None if sys.stdout.isatty() else WIDTH).print(table)
@@ -39,6 +60,14 @@ def print_table(table: Table) -> None:
 def print_json(value: Any) -> None:
     """Print one line of JSON with the exact strings. Values that JSON lacks (dates, decimals) become strings."""
     typer.echo(printable_json(json.dumps(value, default=_as_text, ensure_ascii=False)))
+
+
+def print_either(json_output: bool, value: Any, text: object) -> None:
+    """Print `value` as JSON if --json was given, and otherwise `text`."""
+    if json_output:
+        print_json(value)
+    else:
+        echo(text)
 
 
 def counted(count: int, noun: str) -> str:

@@ -7,25 +7,21 @@ task.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from datetime import datetime
-from functools import partial
-from pathlib import Path
-from types import TracebackType
+from functools import cached_property, partial
 from typing import Any, Concatenate, Unpack, overload
 
-from quorate.cluster.client.administration.blocking_calls import Cursor, Page, Value
+from quorate.cluster.client.administration.blocking_calls import Page, Value
 from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
-from quorate.cluster.client.api_access import api_access
-from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS
 from quorate.cluster.client.caller import caller, utc_offset_s
 from quorate.cluster.client.client import Leading, P, R
-from quorate.cluster.client.client_registry import clients
+from quorate.cluster.client.client_state import ClientState
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, AsyncTaskGroup, AsyncTaskHandle
-from quorate.cluster.client.operator_conversation import OperatorConversation
+from quorate.cluster.client.result_types import Returned
 from quorate.cluster.client.schedule_calls import AsyncScheduleCalls
 from quorate.cluster.client.submitting.bulk_submit import BulkSubmit
 from quorate.cluster.client.submitting.new_tasks import (
@@ -69,7 +65,7 @@ from quorate.cluster.values.views import (
 from quorate.executor import Call, Context, decode_value
 
 
-class AsyncClient:
+class AsyncClient(ClientState):
     """The asyncio version of `Client`, with the same constructor arguments, methods and errors.
 
     ```python
@@ -80,47 +76,23 @@ class AsyncClient:
 
     One client can serve several event loops, in sequence or in different threads. Cancelling a call is safe, but a
     cancelled submit may still be stored.
-
-    Attributes:
-        schedules: The cluster's cron and interval schedules; see `AsyncScheduleCalls`.
     """
 
-    def __init__(
-        self,
-        addresses: str = "",
-        *,
-        timeout_s: float = TIMEOUT_S,
-        keys_block: int = KEYS_BLOCK,
-        token: str = "",
-        ca: str | Path = "",
-        certificate: str | Path = "",
-    ) -> None:
-        parsed, self._access = api_access(addresses, token, ca, certificate)
-        self._timeout_s = timeout_s
-        self._conversation = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
-        self._transport = self._new_transport()
-        self._conversation.clock = self._transport.clock
-        clients.add(self)  # so that `move` is called in the child after a fork
-        self.schedules = AsyncScheduleCalls(
-            self._conversation, self._run, handle=partial(AsyncTaskHandle, self), caller=caller, timeout_s=timeout_s
+    @cached_property
+    def schedules(self) -> AsyncScheduleCalls[AsyncTaskHandle]:
+        """The cluster's cron and interval schedules."""
+        handle = partial(AsyncTaskHandle, self)
+        return AsyncScheduleCalls(
+            self._conversation, self._run, handle=handle, caller=caller, timeout_s=self._timeout_s
         )
 
     def _new_transport(self) -> Transport:
         return transports().awaited(self._send_batch, self._timeout_s, self._access)
 
-    def move(self, transport: Transport | None = None) -> Transport:
-        """Switch to another transport. For internal use. See `Client.move`."""
-        before, self._transport = self._transport, transport or self._new_transport()
-        self._conversation.clock = self._transport.clock
-        self._conversation.forget_keys()
-        return before
-
     async def __aenter__(self) -> AsyncClient:
         return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    async def __aexit__(self, *_: object) -> None:
         await self.close()
 
     async def close(self) -> None:
@@ -179,12 +151,12 @@ class AsyncClient:
 
     async def submit_many(
         self,
-        handler: HandlerOrName,
+        handler: str | Callable[[list[Call]], Any] | Callable[..., Returned],
         arguments: Iterable[Arguments],
         *,
         unique_for_s: float = UNIQUE_FOR_S,
         **options: Unpack[SharedOptions],
-    ) -> AsyncTaskGroup:
+    ) -> AsyncTaskGroup[Returned]:
         """Submit one task per element of `arguments`. See `Client.submit_many`."""
         tasks = new_tasks(handler, arguments, unique_for_s=unique_for_s, **options)
         return self.group([answer.key for answer in accepted(await self.submit_tasks(tasks))])
@@ -220,13 +192,15 @@ class AsyncClient:
         """Reserve task keys. See `Client.reserve`."""
         return await self._run(self._conversation.draw(count, self._or_default(timeout_s)))
 
-    async def status(self, key: int) -> TaskStatus:
+    async def status(self, key: int, *, describe: bool = False) -> TaskStatus:
         """Return a task's current status, without its result. See `Client.status`."""
-        return (await self.statuses([key]))[0]
+        return (await self.statuses([key], describe=describe))[0]
 
-    async def statuses(self, keys: Sequence[int]) -> list[TaskStatus]:
+    async def statuses(self, keys: Sequence[int], *, describe: bool = False) -> list[TaskStatus]:
         """Return the current status of several tasks, without their results. See `Client.statuses`."""
-        return await self._run(self._conversation.status(keys, with_result=False, timeout_s=self._timeout_s))
+        return await self._run(
+            self._conversation.status(keys, with_result=False, timeout_s=self._timeout_s, describe=describe)
+        )
 
     async def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until all the given tasks have finished, successfully or not. See `Client.wait`."""
@@ -295,27 +269,27 @@ class AsyncClient:
 
     async def rename_handler(self, old: str, new: str, *, who: str | None = None) -> HandlersView:
         """Run the queued and future tasks of a missing handler with another handler. See `Client.rename_handler`."""
-        return await self._run(self._conversation.rename_handler(old, new, who or caller(), self._timeout_s))
+        return await self._run(self._change("RenameHandler", who, old=old, new=new))
 
     async def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
         """Remove a rename. See `Client.unrename_handler`."""
-        return await self._run(self._conversation.rename_handler(old, "", who or caller(), self._timeout_s))
+        return await self._run(self._change("RenameHandler", who, old=old, new=""))
 
     async def free_unique(self, value: str, *, who: str | None = None) -> int:
         """End a deduplication window early. See `Client.free_unique`."""
-        return await self._run(self._conversation.free_unique(value, who or caller(), self._timeout_s))
+        return await self._run(self._change("FreeUnique", who, value=value))
 
-    async def limits(self) -> LimitsView:
+    async def limits(self, *, with_tenants: bool = False, tenant: str = "") -> LimitsView:
         """Return the limits, pauses and purges in effect. See `Client.limits`."""
-        return await self._run(self._conversation.ask("Limits", self._timeout_s))
+        return await self._run(self._conversation.limits(with_tenants, tenant, self._timeout_s))
 
     async def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
         """Set a rate limit, concurrency limit or capacity. See `Client.set_limit`."""
-        return await self._change_limit("set", subject, value, who)
+        return await self._run(self._change("ChangeLimit", who, verb="set", subject=subject, value=value))
 
     async def clear_limit(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Remove a limit. See `Client.clear_limit`."""
-        return await self._change_limit("clear", subject, None, who)
+        return await self._run(self._change("ChangeLimit", who, verb="clear", subject=subject))
 
     async def pause(self, subject: str, *, for_s: float | None = None, who: str | None = None) -> LimitsView:
         """Stop starting the tasks of a handler, lane, tenant or named limit. See `Client.pause`."""
@@ -323,11 +297,11 @@ class AsyncClient:
 
     async def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Resume a paused handler, lane, tenant or named limit. See `Client.resume`."""
-        return await self._change_limit("resume", subject, None, who)
+        return await self._run(self._change("ChangeLimit", who, verb="resume", subject=subject))
 
     async def purge(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Cancel the tasks of a handler or lane that have not started. See `Client.purge`."""
-        return await self._change_limit("purge", subject, None, who)
+        return await self._run(self._change("ChangeLimit", who, verb="purge", subject=subject))
 
     async def output(self, key: int) -> OutputView | None:
         """Return the end of a task's printed and logged output. See `Client.output`."""
@@ -336,20 +310,15 @@ class AsyncClient:
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False, newest: int = 0) -> AsyncIterator[DeadPage]:
         """List the dead-letter queue, with `async for`. See `Client.dead`."""
         return self._pages(
-            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest),
-            "",
-            lambda page: page.cursor,
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest)
         )
 
     def history(
         self, chosen: TaskFilter | None = None, *, cursor: str = "", limit: int = 200
     ) -> AsyncIterator[HistoryPage]:
         """List recently finished runs, with `async for`. See `Client.history`."""
-        wanted = chosen or TaskFilter()
         return self._pages(
-            lambda position: self._conversation.history(wanted, position, limit, self._timeout_s),
-            cursor,
-            lambda page: page.cursor,
+            lambda at: self._conversation.history(chosen or TaskFilter(), at, limit, self._timeout_s), cursor
         )
 
     async def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
@@ -361,11 +330,15 @@ class AsyncClient:
     def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> AsyncIterator[SettledPage]:
         """Retry or discard dead tasks, with `async for`. See `Client.settle_dead`."""
         author = who or caller()
-        return self._pages(
-            lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s),
-            "",
-            lambda page: page.cursor,
-        )
+        return self._pages(lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s))
+
+    async def retry_dead(self, key: int, arguments: Arguments, *, who: str | None = None) -> int:
+        """Retry a dead task with corrected arguments. See `Client.retry_dead`."""
+        return await self._run(self._conversation.retry_dead(key, arguments, who or caller(), self._timeout_s))
+
+    async def find_unique(self, value: str) -> int:
+        """Return the key of the task that has an idempotency key, or 0. See `Client.find_unique`."""
+        return await self._run(self._conversation.ask("FindUnique", self._timeout_s, value=value))
 
     async def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
         """List the tasks that are not due yet. See `Client.delayed`."""
@@ -387,11 +360,10 @@ class AsyncClient:
     ) -> AsyncIterator[UnfinishedPage]:
         """List the tasks in one state, with `async for`. See `Client.unfinished`."""
         return self._pages(
-            lambda position: self._conversation.unfinished(
-                state, handler, tenant, with_arguments, position, limit, self._timeout_s
+            lambda at: self._conversation.unfinished(
+                state, handler, tenant, with_arguments, at, limit, self._timeout_s
             ),
             cursor,
-            lambda page: page.cursor,
         )
 
     async def run_now(self, keys: Sequence[int], *, who: str | None = None) -> list[RunNowView]:
@@ -405,7 +377,7 @@ class AsyncClient:
                 "Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks
             ),
             0,
-            lambda page: page.next,
+            "next",
         )
 
     async def overtaken(self) -> OvertakenPage:
@@ -416,22 +388,14 @@ class AsyncClient:
         """Record a decision about tasks in doubt. See `Client.resolve_doubts`."""
         return await self._run(self._conversation.resolve_doubts(keys, decision, who or caller(), self._timeout_s))
 
-    async def _change_limit(self, verb: str, subject: str, value: int | None, who: str | None) -> LimitsView:
-        return await self._run(self._conversation.change_limit(verb, subject, value, who or caller(), self._timeout_s))
-
-    def _or_default(self, timeout_s: float | None) -> float:
-        return self._timeout_s if timeout_s is None else timeout_s
-
     async def _pages(
-        self, request_page: Callable[[Cursor], Steps[Page]], first: Cursor, next_cursor: Callable[[Page], Cursor]
+        self, request_page: Callable[[Any], Steps[Page]], cursor: str | int = "", field: str = "cursor"
     ) -> AsyncIterator[Page]:
-        """Yield pages, starting at `first`, until `next_cursor` returns an empty cursor."""
-        cursor = first
+        """Yield pages, starting at `cursor`, until the `field` of a page has no next cursor."""
         while True:
             page = await self._run(request_page(cursor))
             yield page
-            cursor = next_cursor(page)
-            if not cursor:
+            if not (cursor := getattr(page, field)):
                 return
 
     async def _run(self, steps: Steps[Value]) -> Value:
@@ -478,6 +442,8 @@ class AsyncSubmitter:
         """Submit a task with these options. All keywords go to the handler. See `Client.submit`."""
         return await self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
-    async def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> AsyncTaskGroup:
+    async def submit_many(
+        self, handler: str | Callable[[list[Call]], Any] | Callable[..., Returned], arguments: Iterable[Arguments]
+    ) -> AsyncTaskGroup[Returned]:
         """Submit one task per element of `arguments`, with these options. See `Client.submit_many`."""
         return await self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]

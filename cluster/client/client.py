@@ -6,27 +6,22 @@ task.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
-from functools import partial
-from pathlib import Path
-from types import TracebackType
+from functools import cached_property, partial
 from typing import Any, Concatenate, ParamSpec, TypeVar, TypeVarTuple, Unpack, overload
 
 from quorate.cluster.client.administration.blocking_calls import Value
 from quorate.cluster.client.administration.controls import ControlMethods
 from quorate.cluster.client.administration.members import MemberMethods
 from quorate.cluster.client.administration.tasks import TaskMethods
-from quorate.cluster.client.api_access import api_access
-from quorate.cluster.client.call_parts import CONCURRENT_CALLS, KEYS_BLOCK
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS
 from quorate.cluster.client.caller import caller
-from quorate.cluster.client.client_registry import clients
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handles import TIMEOUT_S, TaskGroup, TaskHandle
-from quorate.cluster.client.operator_conversation import OperatorConversation
+from quorate.cluster.client.result_types import Returned
 from quorate.cluster.client.schedule_calls import ScheduleCalls
 from quorate.cluster.client.submitting.bulk_submit import BulkSubmit
 from quorate.cluster.client.submitting.new_tasks import (
@@ -77,58 +72,23 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         certificate: A PEM client certificate, with its private key next to it (`w1.crt` and `w1.key`). The default is
             `$QUORATE_CERTIFICATE`.
 
-    Attributes:
-        schedules: The cluster's cron and interval schedules; see `ScheduleCalls`.
-
     Raises:
         SettingsError: No address is given, an address is invalid, or the token or TLS files cannot be used.
     """
 
-    def __init__(
-        self,
-        addresses: str = "",
-        *,
-        timeout_s: float = TIMEOUT_S,
-        keys_block: int = KEYS_BLOCK,
-        token: str = "",
-        ca: str | Path = "",
-        certificate: str | Path = "",
-    ) -> None:
-        parsed, self._access = api_access(addresses, token, ca, certificate)
-        self._timeout_s = timeout_s
-        self._conversation = OperatorConversation(parsed, keys_block=keys_block, clock=time.monotonic)
-        self._transport = self._new_transport()
-        self._conversation.clock = self._transport.clock
-        clients.add(self)  # so that `move` is called in the child after a fork
-        self.schedules = ScheduleCalls(
-            self._conversation, self._run, handle=partial(TaskHandle, self), caller=caller, timeout_s=timeout_s
-        )
+    @cached_property
+    def schedules(self) -> ScheduleCalls[TaskHandle]:
+        """The cluster's cron and interval schedules."""
+        handle = partial(TaskHandle, self)
+        return ScheduleCalls(self._conversation, self._run, handle=handle, caller=caller, timeout_s=self._timeout_s)
 
     def _new_transport(self) -> Transport:
         return transports().blocking(self._send_batch, self._timeout_s, self._access)
 
-    def move(self, transport: Transport | None = None) -> Transport:
-        """Switch to another transport. For internal use, after a fork and by `quorate.testing`.
-
-        Reserved keys are discarded, because they belong to the previous process or cluster.
-
-        Args:
-            transport: The transport to use. By default, a new one is created.
-
-        Returns:
-            The previous transport, which is not closed.
-        """
-        before, self._transport = self._transport, transport or self._new_transport()
-        self._conversation.clock = self._transport.clock
-        self._conversation.forget_keys()
-        return before
-
     def __enter__(self) -> Client:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.close()
 
     def close(self) -> None:
@@ -267,12 +227,12 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
 
     def submit_many(
         self,
-        handler: HandlerOrName,
+        handler: str | Callable[[list[Call]], Any] | Callable[..., Returned],
         arguments: Iterable[Arguments],
         *,
         unique_for_s: float = UNIQUE_FOR_S,
         **options: Unpack[SharedOptions],
-    ) -> TaskGroup:
+    ) -> TaskGroup[Returned]:
         """Submit one task per element of `arguments`, in batches of up to 1,000.
 
         The call is not atomic. If some tasks fail, the exception's `answers` has one `Submitted` per task. Those
@@ -347,27 +307,31 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         """
         return self._run(self._conversation.draw(count, self._or_default(timeout_s)))
 
-    def status(self, key: int) -> TaskStatus:
+    def status(self, key: int, *, describe: bool = False) -> TaskStatus:
         """Return a task's current status, without its result.
 
         Args:
             key: The task's key.
+            describe: Also search for the task's `description`, with its handler and tenant. This may take seconds.
 
         Returns:
             The `TaskStatus`. Its state is `UNKNOWN` if the key was never issued.
         """
-        return self.statuses([key])[0]
+        return self.statuses([key], describe=describe)[0]
 
-    def statuses(self, keys: Sequence[int]) -> list[TaskStatus]:
+    def statuses(self, keys: Sequence[int], *, describe: bool = False) -> list[TaskStatus]:
         """Return the current status of several tasks, without their results.
 
         Args:
             keys: The tasks' keys.
+            describe: As for `Client.status`.
 
         Returns:
             One `TaskStatus` per key, in order.
         """
-        return self._run(self._conversation.status(keys, with_result=False, timeout_s=self._timeout_s))
+        return self._run(
+            self._conversation.status(keys, with_result=False, timeout_s=self._timeout_s, describe=describe)
+        )
 
     def wait(self, keys: Sequence[int], timeout_s: float = TIMEOUT_S) -> None:
         """Wait until all the given tasks have finished, successfully or not.
@@ -464,6 +428,8 @@ class Submitter:
         """Submit a task with these options. All keywords go to the handler. See `Client.submit`."""
         return self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
-    def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> TaskGroup:
+    def submit_many(
+        self, handler: str | Callable[[list[Call]], Any] | Callable[..., Returned], arguments: Iterable[Arguments]
+    ) -> TaskGroup[Returned]:
         """Submit one task per element of `arguments`, with these options. See `Client.submit_many`."""
         return self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]

@@ -170,11 +170,13 @@ class Conversation:
                 pause_s = min(pause_s * 2, PAUSE_MAX_S)
         return _completed(answers, keys, "the deadline passed before the task was sent", "unavailable")
 
-    def status(self, keys: Sequence[int], with_result: bool, timeout_s: float) -> Steps[list[TaskStatus]]:
+    def status(
+        self, keys: Sequence[int], with_result: bool, timeout_s: float, *, describe: bool = False
+    ) -> Steps[list[TaskStatus]]:
         """Return the status of each task in order, with its encoded result if asked. Each request gets `timeout_s`."""
         statuses: list[TaskStatus] = []
         for part in key_parts(keys):
-            request = pb.StatusRequest(keys=part, with_result=with_result)
+            request = pb.StatusRequest(keys=part, with_result=with_result, with_description=describe)
             response = yield from self.call("Status", request, self.clock() + timeout_s)
             statuses += [wire.status_from_message(message) for message in response.tasks]
         return statuses
@@ -273,17 +275,9 @@ class Conversation:
         while True:
             statuses = statuses or (yield from self.status([key], True, max(grace_end - self.clock(), 0.5)))
             status = statuses.pop()
-            if status.state is TaskState.DEAD:
-                error = status.error or f"task {key} failed permanently and is in the dead-letter queue"
-                raise TaskDead(error, status.error_classes)
-            if status.state is TaskState.CANCELLED:
-                raise WasCancelled(f"task {key} was cancelled or purged")
-            if status.state is TaskState.EXPIRED:
-                raise TaskDead(f"task {key} expired before it could start")
+            if (error := error_instead_of_result(status)) is not None:
+                raise error
             if status.result is not None:
-                if (why := lost_value(status.result)) is not None:  # only a reason was stored in place of the value
-                    message = f"task {key} succeeded, but its result is not available: {why}"
-                    raise ResultGone(message) from ValueLost(why)
                 return status.result
             gone_count += status.is_result_gone
             if gone_count == len(self.addresses):  # ask every node: one that started later may have fewer results
@@ -393,3 +387,21 @@ def _fail_successors(
         else:
             remaining.append(index)
     return remaining
+
+
+def error_instead_of_result(status: TaskStatus) -> QuorateError | None:
+    """Return the error for a task that did not succeed, or whose stored result is only the reason why it has none."""
+    key = status.key
+    match status.state:
+        case TaskState.DEAD:
+            text = status.full_error or f"task {key} failed permanently and is in the dead-letter queue"
+            return TaskDead(text, status.error_classes)
+        case TaskState.CANCELLED:
+            return WasCancelled(f"task {key} was cancelled or purged")
+        case TaskState.EXPIRED:
+            return TaskDead(f"task {key} expired before it could start")
+    if status.result is None or (why := lost_value(status.result)) is None:
+        return None
+    error = ResultGone(f"task {key} succeeded, but its result is not available: {why}")
+    error.__cause__ = ValueLost(why)
+    return error

@@ -19,14 +19,13 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, fields
 from functools import cached_property
 
-from quorate.cluster.client.conversation import WAIT_SLICE_S, Conversation, Pause, Steps
+from quorate.cluster.client.conversation import WAIT_SLICE_S, Conversation, Pause, Steps, error_instead_of_result
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, decode_runs, encode_ascending, keys_outside
 from quorate.cluster.rpc.mirror import read
 from quorate.cluster.rpc.wire import TASKS_MAX
-from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, TaskDead, WaitTimeout, WasCancelled
+from quorate.cluster.values.errors import QuorateError, Refused, ResultGone, WaitTimeout
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
-from quorate.executor.internal_api import lost_value
 
 POLL_SHARE = 0.1  # the poll interval, as a share of the time waited so far
 POLL_MIN_S, POLL_MAX_S = 0.02, 0.5  # bounds of the poll interval
@@ -206,30 +205,13 @@ class GroupFollower:
 
     def _outcome(self, status: TaskStatus) -> Steps[EndedTask]:
         """Turn the status of a finished task into its result or error."""
-        key, state = status.key, status.state
-        match state:
-            case TaskState.DONE if status.is_result_gone:  # another node may still have the result
-                try:
-                    return EndedTask(
-                        key=key, state=state, result=(yield from self._conversation.result(key, _RESULT_TIMEOUT_S))
-                    )
-                except (ResultGone, WaitTimeout) as error:
-                    return EndedTask(key=key, state=state, error=error)
-            case TaskState.DONE if status.result is not None and (why := lost_value(status.result)) is not None:
-                return EndedTask(
-                    key=key,
-                    state=state,
-                    error=ResultGone(f"task {key} succeeded, but its result is not available: {why}"),
-                )
-            case TaskState.DONE:
-                return EndedTask(key=key, state=state, result=status.result)
-            case TaskState.CANCELLED:
-                return EndedTask(key=key, state=state, error=WasCancelled(f"task {key} was cancelled"))
-            case TaskState.EXPIRED:
-                return EndedTask(key=key, state=state, error=TaskDead(f"task {key} expired before it could start"))
-            case _:
-                error_text = status.error or f"task {key} failed permanently"
-                return EndedTask(key=key, state=state, error=TaskDead(error_text, status.error_classes))
+        result, error = status.result, error_instead_of_result(status)
+        if error is None and status.is_result_gone:  # another node may still have the result
+            try:
+                result = yield from self._conversation.result(status.key, _RESULT_TIMEOUT_S)
+            except (ResultGone, WaitTimeout) as failure:
+                error = failure
+        return EndedTask(key=status.key, state=status.state, result=None if error else result, error=error)
 
 
 def _parts(keys: Iterable[int]) -> list[Runs]:

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, Never, Protocol, TypeVar, overload
+from typing import Any, Generic, Never, Protocol, TypeVar, overload
 
 from quorate.cluster.client.group_follower import EndedTask, GroupFollower, RemainingTasks
-from quorate.cluster.client.result_types import Listed, Plain, Record
+from quorate.cluster.client.result_types import Listed, Plain, Record, Returned
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import Cancellation, TaskCounts, TaskState, TaskStatus
 from quorate.executor import decode_value
@@ -41,13 +41,14 @@ class AwaitableClient(Protocol):
 
 
 AnyClient = TypeVar("AnyClient")
-AnyHandle = TypeVar("AnyHandle")
-if TYPE_CHECKING:  # the default keeps a bare `TaskHandle` valid as a type
-    from typing_extensions import TypeVar as TypeVarWithDefault
+AnyHandle = TypeVar("AnyHandle", covariant=True)
+Value = TypeVar("Value", covariant=True)
 
-    Returned = TypeVarWithDefault("Returned", covariant=True, default=Any)
-else:
-    Returned = TypeVar("Returned", covariant=True)
+
+class _HasResult(Protocol[Value]):
+    """A handle, matched by its method so that a group's `values` gets its type from the overloads of `result`."""
+
+    def result(self) -> Value: ...
 
 
 class _Handle(Generic[AnyClient, Returned]):
@@ -234,7 +235,7 @@ class _Group(Sequence[AnyHandle]):
         return f"{type(self).__name__}({len(self.keys)} tasks)"
 
 
-class TaskGroup(_Group[TaskHandle]):
+class TaskGroup(_Group[TaskHandle[Returned]]):
     """A sequence of `TaskHandle` objects, in submission order, that can be monitored and cancelled together.
 
     `Client.submit_many` and `Client.group` create groups.
@@ -303,7 +304,7 @@ class TaskGroup(_Group[TaskHandle]):
         while remaining:
             yield from map(_finished, self._run(self._follower.next_ended(remaining, timeout_s)))
 
-    def values(self, timeout_s: float = TIMEOUT_S) -> list[Any]:
+    def values(self: _Group[_HasResult[Value]], timeout_s: float = TIMEOUT_S) -> list[Value]:
         """Wait for all tasks and return their results in the order of the group, or raise the first error.
 
         Args:
@@ -315,7 +316,7 @@ class TaskGroup(_Group[TaskHandle]):
             WaitTimeout: Some tasks did not finish in time. They are not cancelled.
             Unavailable: No node responded.
         """
-        by_key = {one.key: _value(one) for one in self.results(timeout_s)}
+        by_key = {one.key: _value(one) for one in self.results(timeout_s)}  # type: ignore[attr-defined]
         return [by_key[key] for key in self.keys]
 
     def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
@@ -334,7 +335,7 @@ class TaskGroup(_Group[TaskHandle]):
         return self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
 
 
-class AsyncTaskGroup(_Group[AsyncTaskHandle]):
+class AsyncTaskGroup(_Group[AsyncTaskHandle[Returned]]):
     """A sequence of `AsyncTaskHandle` objects. This is the asyncio version of `TaskGroup`.
 
     Attributes:
@@ -364,9 +365,9 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle]):
             for one in await self._run(self._follower.next_ended(remaining, timeout_s)):
                 yield _finished(one)
 
-    async def values(self, timeout_s: float = TIMEOUT_S) -> list[Any]:
+    async def values(self: _Group[_HasResult[Awaitable[Value]]], timeout_s: float = TIMEOUT_S) -> list[Value]:
         """Wait for all tasks and return their results in order, or raise the first error. See `TaskGroup.values`."""
-        by_key = {one.key: _value(one) async for one in self.results(timeout_s)}
+        by_key = {one.key: _value(one) async for one in self.results(timeout_s)}  # type: ignore[attr-defined]
         return [by_key[key] for key in self.keys]
 
     async def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:

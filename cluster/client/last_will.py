@@ -11,10 +11,10 @@ NODE is the dead node's Raft address, and ADDRESSES are the API addresses to rep
 from __future__ import annotations
 
 import sys
-import time
 from collections.abc import Sequence
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.values.errors import QuorateError
 
 DEADLINE_S = 10.0  # the lease has expired by then
@@ -25,14 +25,13 @@ RETRY_S = 0.1  # the other node may notice the lost connection a moment later
 def main(arguments: Sequence[str]) -> int:
     node, session, addresses, *files = arguments
     ca, certificate = files or ("", "")
-    deadline = time.monotonic() + DEADLINE_S
+
     with Client(addresses, timeout_s=ATTEMPT_S, ca=ca, certificate=certificate) as client:
-        while time.monotonic() < deadline:
+        for _ in polling(DEADLINE_S, RETRY_S):
             try:
                 client.session_ended(node, int(session))
             except QuorateError as error:
                 last_error = str(error)
-                time.sleep(RETRY_S)
             else:
                 print(f"closed session {session} of {node} because its process died", file=sys.stderr)
                 return 0

@@ -15,7 +15,8 @@ from typing import Any, TypeVar
 
 from quorate.cluster.client.call_parts import key_parts
 from quorate.cluster.client.conversation import ATTEMPT_S, Ask, Conversation, Steps
-from quorate.cluster.rpc.operator_calls import CALLS, request_of, value_of
+from quorate.cluster.client.submitting.new_tasks import Arguments, new_task
+from quorate.cluster.rpc.operator_calls import CALLS, OF_TENANT, request_of, value_of
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.task import OutputView
@@ -23,7 +24,6 @@ from quorate.cluster.values.views import (
     DeadFilter,
     DeadPage,
     ExplainView,
-    HandlersView,
     HistoryPage,
     LimitsView,
     MachineView,
@@ -35,12 +35,18 @@ from quorate.cluster.values.views import (
     TaskFilter,
     UnfinishedPage,
 )
+from quorate.executor.internal_api import split_zones
 
 REPORT_TIMEOUT_S = 2.0  # a dead host must not hold up the other nodes' reports
 DEAD_TASKS_PER_CALL = 1000
 SETTLED_TASKS_PER_CALL = 4000  # each call connects to Kafka, and waits for it and for the ledger twice
 
 Answer = TypeVar("Answer")
+
+
+def _name(call: str, tenant: str) -> str:
+    """Return the name of the RPC for a request that may be restricted to a tenant."""
+    return call + OF_TENANT if tenant else call
 
 
 class OperatorConversation(Conversation):
@@ -86,39 +92,41 @@ class OperatorConversation(Conversation):
                 answers.append(replace(view, now_ms=view.now_ms - round(1000 * (received_s - first_s))))
         return answers
 
-    def change_limit(self, verb: str, subject: str, value: int | None, who: str, timeout_s: float) -> Steps[LimitsView]:
-        """Apply a change and return the limits that are then in effect."""
-        return self.ask("ChangeLimit", timeout_s, verb=verb, subject=subject, value=value, who=who)
-
     def pause(self, subject: str, for_s: float | None, who: str, timeout_s: float) -> Steps[LimitsView]:
         """Pause a subject, and return the limits that are then in effect."""
         if for_s is None:
-            return self.change_limit("pause", subject, None, who, timeout_s)
+            return self.ask("ChangeLimit", timeout_s, verb="pause", subject=subject, who=who)
         return self.ask("PauseLimit", timeout_s, subject=subject, for_s=for_s, who=who)
-
-    def rename_handler(self, old: str, new: str, who: str, timeout_s: float) -> Steps[HandlersView]:
-        """Rename a handler, or remove the rename if `new` is empty."""
-        return self.ask("RenameHandler", timeout_s, old=old, new=new, who=who)
-
-    def free_unique(self, value: str, who: str, timeout_s: float) -> Steps[int]:
-        """Release an idempotency key (a `unique` value), and return the key of the task that had it, or 0."""
-        return self.ask("FreeUnique", timeout_s, value=value, who=who)
 
     def dead(
         self, chosen: DeadFilter, cursor: str, with_arguments: bool, timeout_s: float, newest: int = 0
     ) -> Steps[DeadPage]:
         """Return one page of the tasks in the dead-letter queue that match the filter `chosen`."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
-        return self.ask("Dead", timeout_s, with_arguments=with_arguments, newest=newest, **fields)
+        return self.ask(_name("Dead", chosen.tenant), timeout_s, with_arguments=with_arguments, newest=newest, **fields)
 
     def settle_dead(self, verb: str, chosen: DeadFilter, cursor: str, who: str, timeout_s: float) -> Steps[SettledPage]:
         """Retry or discard one page of dead tasks. An unanswered call is safe to repeat."""
         fields = {"filter": chosen, "cursor": cursor, "limit": SETTLED_TASKS_PER_CALL}
-        return self.ask("SettleDead", timeout_s, verb=verb, who=who, **fields)
+        return self.ask(_name("SettleDead", chosen.tenant), timeout_s, verb=verb, who=who, **fields)
+
+    def retry_dead(self, key: int, arguments: Arguments, who: str, timeout_s: float) -> Steps[int]:
+        """Retry a dead task with other arguments, and return the new key."""
+        page: DeadPage = yield from self.ask("Dead", timeout_s, filter=DeadFilter(keys=(key,)), limit=1)
+        if not page.tasks:
+            raise Refused(f"task {key} is not in the dead-letter queue")
+        encoded, zones = split_zones(new_task(page.tasks[0].handler, arguments).arguments)
+        [new_key] = yield from self.draw(1, timeout_s)  # by which a node recognizes a repeated request
+        yield from self.ask("RetryDead", timeout_s, key=key, new_key=new_key, arguments=encoded, zones=zones, who=who)
+        return new_key
+
+    def limits(self, with_tenants: bool, tenant: str, timeout_s: float) -> Steps[LimitsView]:
+        """Return the limits that are in effect."""
+        return self.ask(_name("Limits", tenant), timeout_s, with_tenants=with_tenants, tenant=tenant)
 
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:
         """Return one page of recently finished runs."""
-        return self.ask("History", timeout_s, filter=chosen, cursor=cursor, limit=limit)
+        return self.ask(_name("History", chosen.tenant), timeout_s, filter=chosen, cursor=cursor, limit=limit)
 
     def explain(self, key: int, utc_offset_s: int, timeout_s: float) -> Steps[ExplainView]:
         """Return a task's explanation, from the node that holds the task if that node responds."""

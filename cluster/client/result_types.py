@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar, Protocol, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeAlias, TypeVar
+
+if TYPE_CHECKING:  # the default applies to a bare `TaskHandle`, and to `submit_many` with a name or a batch handler
+    from typing_extensions import TypeVar as TypeVarWithDefault
+
+    Returned = TypeVarWithDefault("Returned", covariant=True, default=Any)
+else:
+    Returned = TypeVar("Returned", covariant=True)
 
 
 class _Dataclass(Protocol):

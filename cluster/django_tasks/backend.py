@@ -6,7 +6,6 @@ Each Django task is declared as a Quorate handler. A result ID contains the task
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache
@@ -20,6 +19,7 @@ from django.db import DEFAULT_DB_ALIAS, connections, transaction
 from django.utils import timezone
 
 from quorate.cluster.client.submitting.new_tasks import call_task
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.django_tasks import api, results
 from quorate.cluster.django_tasks.declaration import declare, declared, load_tasks, require_known
 from quorate.cluster.django_tasks.records import Call, to_stored
@@ -99,7 +99,7 @@ class QuorateBackend(api.BaseTaskBackend):  # type: ignore[misc]
             QuorateError: The submit failed; see `Client.submit`.
         """
         self.validate_task(task)
-        now_ms = time.time_ns() // 1_000_000
+        now_ms = wall_clock_ms()
         secret, *_former_secrets = results.signing_secrets()
         result = results.new_result(task, "", now_ms, args, kwargs)  # its ID is set below, once the key is known
         new_task = _new_task(task, to_stored(result.args), to_stored(result.kwargs), now_ms)

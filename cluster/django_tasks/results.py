@@ -140,4 +140,4 @@ def _dead(client: Client, status: TaskStatus) -> Run:
             with suppress(PayloadError):  # the task may have failed because of its arguments
                 details["args"], details["kwargs"] = map(from_stored, decode_arguments(dead.arguments or b""))
     error_class = f"quorate.{name}" if name.startswith(_OWN_ERRORS) else name
-    return Run(error_class=error_class, traceback=status.error or "", **details)
+    return Run(error_class=error_class, traceback=status.full_error, **details)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import socket
-import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -14,6 +13,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.core.exceptions import ImproperlyConfigured
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.django_tasks import api
 from quorate.cluster.django_tasks.records import ARGUMENT_BYTES_MAX, Call, Run, as_dict, from_stored
 from quorate.cluster.django_tasks.result_ids import ResultId
@@ -63,7 +63,8 @@ class TaskRun:
         self._args = [TaskContext(task_result=result, quorate=context), *args] if task.takes_context else args
         self._signal_kwargs = {"sender": type(task.get_backend()), "task_result": result}
 
-        self._run = Run(attempts=context.attempt, worker=f"{socket.gethostname()}-{os.getpid()}", started_ms=_now_ms())
+        worker = f"{socket.gethostname()}-{os.getpid()}"
+        self._run = Run(attempts=context.attempt, worker=worker, started_ms=wall_clock_ms())
         if is_small:
             # `result` has its own copies of the arguments, which the function cannot modify.
             self._run = replace(self._run, args=result.args, kwargs=result.kwargs)
@@ -106,7 +107,7 @@ class TaskRun:
     def _returned(self, value: Any) -> None:
         """Record the value, or raise an exception if it is not JSON or is too large."""
         self._has_returned = True
-        run = replace(self._run, return_value=api.normalize_json(value), finished_ms=_now_ms())
+        run = replace(self._run, return_value=api.normalize_json(value), finished_ms=wall_clock_ms())
         encode_value(as_dict(run))  # called only to raise if the run cannot be stored
         self._run = run
         set_finished(self._result, run)
@@ -114,7 +115,7 @@ class TaskRun:
     def _failed(self, error: Exception) -> None:
         name = f"{type(error).__module__}.{type(error).__qualname__}"
         traceback = utf8_safe("".join(format_exception(error))[-TRACEBACK_CHARS_MAX:])
-        self._run = replace(self._run, error_class=name, traceback=traceback, finished_ms=_now_ms())
+        self._run = replace(self._run, error_class=name, traceback=traceback, finished_ms=wall_clock_ms())
         set_finished(self._result, self._run)
 
 
@@ -128,7 +129,3 @@ def _as_enqueued(task: Any, call: Call) -> Any:
             backend=call.backend,
         )
     return task
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

@@ -12,11 +12,11 @@ from typing import Any
 
 import psutil
 
+from quorate.cluster.local.processes import running_process
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import RESULT_TTL_S
 from quorate.executor import Guarantee
 
-START_TIME_SLACK_S = 1.0  # resolution of the kernel's start time
 LOG_TAIL_BYTES = 4096
 
 NodeState = dict[str, Any]
@@ -77,19 +77,11 @@ def node_named(state: dict[str, Any], name: str) -> NodeState:
 
 def is_running(node: NodeState) -> bool:
     """Return whether the node's process is alive, and is neither a zombie nor another process with its PID."""
-    if not node["pid"]:
-        return False
-    try:
-        process = psutil.Process(node["pid"])
-        is_same_process = abs(process.create_time() - node["create_time"]) < START_TIME_SLACK_S
-        return bool(is_same_process and process.status() != psutil.STATUS_ZOMBIE)
-    except psutil.NoSuchProcess:
-        return False
+    return process_of(node) is not None
 
 
-def process_of(node: NodeState) -> psutil.Process:
-    """Return the process of a running node."""
-    return psutil.Process(node["pid"])
+def process_of(node: NodeState) -> psutil.Process | None:
+    return running_process(node["pid"] or 0, node["create_time"])
 
 
 def last_log_line(node: NodeState) -> str:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import base64
 import json
-import os
 import signal
 import socket
 import subprocess
@@ -21,10 +20,11 @@ from typing import Final
 
 import psutil
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.local.class_archive import archive_options, creating_archive
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.kafka_jars import KAFKA_VERSION, BrokerError, find_java, kafka_jars
-from quorate.cluster.local.processes import await_exits
+from quorate.cluster.local.processes import await_exits, is_alive, running_process
 
 __all__ = ["BrokerError", "DevBroker"]
 
@@ -32,7 +32,6 @@ _HOST: Final = "127.0.0.1"
 _STARTED: Final = b"Kafka Server started"
 _POLL_S: Final = 0.05
 _FORMAT_TIMEOUT_S: Final = 60.0
-_START_TIME_TOLERANCE_MS: Final = 1500  # a process whose start time differs by more has only reused the PID
 _SETTINGS: Final = """\
 process.roles=broker,controller
 node.id=1
@@ -117,7 +116,7 @@ class DevBroker:
             The broker, or None if no broker is running there.
         """
         state = _read_state(Path(data_dir).absolute())
-        process = _running_process(state.get("pid", 0), state.get("started_ms", 0))
+        process = running_process(state.get("pid", 0), state.get("started_ms", 0) / 1000)
         if process is None:
             return None
         broker = cls(data_dir, port=state["port"])
@@ -147,7 +146,7 @@ class DevBroker:
     def pid(self) -> int | None:
         """The broker's process ID, or None if it is not running."""
         process = self._process
-        return process.pid if process is not None and _is_alive(process) else None
+        return process.pid if process is not None and is_alive(process) else None
 
     @property
     def log_path(self) -> Path:
@@ -294,9 +293,7 @@ class DevBroker:
             "port": self.port,
             "controller_port": self._controller_port,
         }
-        temporary = self._dir / "broker.json.new"
-        temporary.write_text(json.dumps(state), encoding="utf-8")
-        os.replace(temporary, self._dir / "broker.json")
+        replace_file(self._dir / "broker.json", json.dumps(state).encode())
 
     def _wait_until_serving(self, deadline: float, log_start: int, timeout_s: float) -> None:
         """Wait until the log, read from byte `log_start`, reports the start and the port accepts connections."""
@@ -322,7 +319,7 @@ class DevBroker:
         """Signal the broker, and forget its process if it exits within `timeout_s`."""
         process, child = self._process, self._child
         try:
-            if process is not None and _is_alive(process):
+            if process is not None and is_alive(process):
                 process.send_signal(signum)
             if child is not None:
                 child.wait(timeout_s)
@@ -341,39 +338,13 @@ def _read_state(data_dir: Path) -> dict[str, int]:
     return {name: value for name, value in state.items() if isinstance(value, int)} if state else {}
 
 
-def _running_process(pid: int, started_ms: int) -> psutil.Process | None:
-    """Return the process, or None if it has exited or its PID has been reused."""
-    try:
-        process = psutil.Process(pid) if pid > 0 else None
-        if process is None or abs(process.create_time() * 1000 - started_ms) > _START_TIME_TOLERANCE_MS:
-            return None
-    except psutil.Error:
-        return None
-    return process if _is_alive(process) else None
-
-
-def _is_alive(process: psutil.Process) -> bool:
-    try:
-        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
-    except psutil.Error:
-        return False
-
-
-def _is_free(port: int) -> bool:
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((_HOST, port))
-        except OSError:
-            return False
-    return True
-
-
 def _require_free(port: int) -> None:
-    if not _is_free(port):
+    try:
+        socket.create_server((_HOST, port)).close()
+    except OSError:
         raise BrokerError(
             f"Port {port} is in use: stop the process that uses it, or choose another port for the broker."
-        )
+        ) from None
 
 
 def _accepts_connections(port: int) -> bool:

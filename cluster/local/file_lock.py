@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+
+from quorate.cluster.clocks import polling
 
 POLL_S = 0.1
 
@@ -18,17 +19,13 @@ def exclusive_lock(path: Path, timeout_s: float, on_wait: Callable[[], None] = l
     """
     import fcntl  # imported late: not available on Windows
 
-    deadline, has_notified = time.monotonic() + timeout_s, False
     with path.open("w") as lock:
-        while True:
-            try:
+        for attempt, _ in enumerate(polling(timeout_s, POLL_S)):
+            with suppress(BlockingIOError):
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 break
-            except BlockingIOError:
-                if time.monotonic() >= deadline:
-                    raise TimeoutError(f"{path} is locked by another process") from None
-            if not has_notified:
-                has_notified = True
+            if not attempt:
                 on_wait()
-            time.sleep(POLL_S)
+        else:
+            raise TimeoutError(f"{path} is locked by another process")
         yield

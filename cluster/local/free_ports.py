@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 import socket
+from itertools import islice
 
 from quorate.cluster.values.errors import Unavailable
 
@@ -23,12 +24,7 @@ def free_addresses(count: int) -> list[str]:
 
 def free_ports(count: int) -> list[int]:
     """Return distinct free ports that no other call will return for the next minute. Raises `Unavailable`."""
-    chosen: list[int] = []
-    for port in random.sample(PORTS, len(PORTS)):
-        if len(chosen) == count:
-            break
-        if _reserve(port):
-            chosen.append(port)
+    chosen = list(islice(filter(_reserve, random.sample(PORTS, len(PORTS))), count))
     if len(chosen) < count:
         raise Unavailable(f"fewer than {count} ports between {PORTS.start} and {PORTS.stop} are free")
     return chosen

@@ -13,12 +13,14 @@ import subprocess
 import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import filterfalse
 from pathlib import Path
 from typing import Any
 
 import psutil
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.local.cluster_file import (
     NodeState,
     description_of,
@@ -41,6 +43,7 @@ from quorate.executor import Guarantee
 from quorate.executor.internal_api import needs_linux
 
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
+SHARED_SETTINGS = ("workers", "prefix", "guarantee", "result_ttl_s", "voters")  # named alike in `cluster.json`
 READY_S = 60.0
 STOP_S = 15.0  # longer than the 10 s that a node allows for its own graceful shutdown
 POLL_S = 0.1
@@ -138,11 +141,7 @@ class LocalCluster:
             len(state["nodes"]),
             kafka=None if state["own_broker"] else state["kafka"],
             kafka_config=None if state["kafka_config"] is None else Path(state["kafka_config"]),
-            workers=state["workers"],
-            prefix=state["prefix"],
-            guarantee=state["guarantee"],
-            result_ttl_s=state["result_ttl_s"],
-            voters=state["voters"],
+            **{name: state[name] for name in SHARED_SETTINGS},
         )
 
     def plan(self) -> dict[str, Any]:
@@ -229,7 +228,7 @@ class LocalCluster:
         with self._locked():
             state = read_state(self.directory)
             running = [node for node in state["nodes"] if is_running(node)]
-            node_processes = [process_of(node) for node in running]
+            node_processes = list(filter(None, map(process_of, running)))
             workers = [child for process in node_processes for child in children_of(process)]
             for process in node_processes:
                 send_signal(process, signal.SIGTERM)
@@ -258,8 +257,7 @@ class LocalCluster:
             SettingsError: There is no such node.
         """
         node = node_named(read_state(self.directory), name)
-        if is_running(node):
-            process = process_of(node)
+        if process := process_of(node):
             send_signal(process, signal.SIGKILL)
             await_exits([process], 5.0)
         self._reap()
@@ -276,13 +274,10 @@ class LocalCluster:
             Unavailable: The node did not exit in time.
         """
         node = node_named(read_state(self.directory), name)
-        deadline = time.monotonic() + timeout_s
-        if is_running(node):
-            send_signal(process_of(node), signal.SIGTERM)
-        while is_running(node):
-            if time.monotonic() >= deadline:
-                raise Unavailable(f"node {name} did not exit within {timeout_s:g} s")
-            time.sleep(POLL_S)
+        if process := process_of(node):
+            send_signal(process, signal.SIGTERM)
+        if all(is_running(node) for _ in polling(timeout_s, POLL_S)):
+            raise Unavailable(f"node {name} did not exit within {timeout_s:g} s")
         self._reap()
         self.start_node(name)
 
@@ -353,11 +348,7 @@ class LocalCluster:
             "own_broker": self._requested["kafka"] is None,
             "broker_pid": None,
             "handlers": self._requested["handlers"] or list(HANDLERS),
-            "workers": self._requested["workers"],
-            "prefix": self._requested["prefix"],
-            "guarantee": self._requested["guarantee"],
-            "result_ttl_s": self._requested["result_ttl_s"],
-            "voters": self._requested["voters"],
+            **{name: self._requested[name] for name in SHARED_SETTINGS},
             "cwd": str(Path.cwd()),  # where handler modules are looked for, as `python -m` does
             "nodes": [
                 {
@@ -434,19 +425,15 @@ class LocalCluster:
 
     def _await_ready(self, state: dict[str, Any], deadline: float) -> None:
         with Client(",".join(node["api"] for node in state["nodes"])) as client:
-            while True:
+            for _ in polling(deadline - time.monotonic(), POLL_S):
                 ready = {view.name for view in client.nodes() if view.ready}
-                missing = [node for node in state["nodes"] if node["name"] not in ready]
-                if not missing:
+                if not (missing := [node for node in state["nodes"] if node["name"] not in ready]):
                     return
-                for node in missing:
-                    if not is_running(node):
-                        self._reap()
-                        raise LocalClusterError(f"{node['name']} exited during startup: {last_log_line(node)}")
-                if time.monotonic() >= deadline:
-                    names = ", ".join(node["name"] for node in missing)
-                    raise Unavailable(f"{names} did not become ready in time: {last_log_line(missing[0])}")
-                time.sleep(POLL_S)
+                if exited := next(filterfalse(is_running, missing), None):
+                    self._reap()
+                    raise LocalClusterError(f"{exited['name']} exited during startup: {last_log_line(exited)}")
+        names = ", ".join(node["name"] for node in missing)
+        raise Unavailable(f"{names} did not become ready in time: {last_log_line(missing[0])}")
 
     def _save(self, state: dict[str, Any]) -> None:
         """Write `cluster.json` atomically, so that a killed `up` cannot leave a partial file."""

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import sys
+from itertools import chain
 from typing import Any
 
 from quorate.cluster.local.cluster_file import NodeState
 
+QUORATE = (sys.executable, "-m", "quorate.cluster.cli.main")  # the `quorate` command of this installation
 HOST = "127.0.0.1"  # all nodes bind this host, whatever address they advertise
 
 
@@ -34,11 +36,4 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
     if take_over_topics:
         options["--take-over-topics"] = take_over_topics
     join = [] if node in voters else ["--join"]
-    return [
-        sys.executable,
-        "-m",
-        "quorate.cluster.cli.main",
-        "node",
-        *(argument for pair in options.items() for argument in pair),
-        *join,
-    ]
+    return [*QUORATE, "node", *chain.from_iterable(options.items()), *join]

@@ -5,10 +5,12 @@ from __future__ import annotations
 import signal
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 
 import psutil
 
 RETRY_S = 0.01
+START_TIME_TOLERANCE_S = 1.5  # a process whose start time differs by more has only reused the PID
 
 
 def await_exits(processes: Sequence[psutil.Process], timeout_s: float) -> list[psutil.Process]:
@@ -29,7 +31,19 @@ def children_of(process: psutil.Process) -> list[psutil.Process]:
 
 
 def send_signal(process: psutil.Process, signum: signal.Signals) -> None:
-    try:
+    with suppress(psutil.NoSuchProcess):
         process.send_signal(signum)
-    except psutil.NoSuchProcess:
-        return
+
+
+def running_process(pid: int, started_s: float) -> psutil.Process | None:
+    """Return the process with this ID and start time, or None if it has exited."""
+    with suppress(psutil.Error):
+        if pid > 0 and abs((process := psutil.Process(pid)).create_time() - started_s) <= START_TIME_TOLERANCE_S:
+            return process if is_alive(process) else None
+    return None
+
+
+def is_alive(process: psutil.Process) -> bool:
+    with suppress(psutil.Error):
+        return process.is_running() and process.status() != psutil.STATUS_ZOMBIE
+    return False

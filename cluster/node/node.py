@@ -1,4 +1,4 @@
-"""The `Node` class, which constructs the parts that need no Kafka, and starts and stops all parts in order.
+"""The `Node` class, which starts and stops all parts of a node in order.
 
 It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
@@ -13,28 +13,15 @@ from collections.abc import Callable
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.node.api.node_api import NodeApi
-from quorate.cluster.node.cancels.cancels_table import CancelsTable
-from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
-from quorate.cluster.node.flow.inbox import FlowInbox
-from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
-from quorate.cluster.node.handlers.labels import ClusterLabels
-from quorate.cluster.node.limits.limits_in_force import LimitsInForce
-from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.members.node_news import NodeNews, encode_news
 from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
-from quorate.cluster.node.ordering.task_order import OrderTable
-from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.parts import LocalParts, Parts
-from quorate.cluster.node.permits.permits_table import PermitsTable
-from quorate.cluster.node.schedules.schedules_table import SchedulesTable
-from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
-from quorate.consensus import KeyService, SyncMode, TlsFiles
-from quorate.executor import Executor, Guarantee, Outcome
-from quorate.executor.internal_api import LogForm, needs_linux
+from quorate.executor.internal_api import needs_linux
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05
@@ -84,83 +71,7 @@ class Node(NodeApi):
         self._is_started = threading.Event()
         self._parts: Parts | None = None
         self._remote_leases = RemoteLeaseMarker(settings.data_dir)
-        limits = LimitsInForce(settings.max_backlog_s)
-        labels = ClusterLabels(settings.listen, failed=self.fail)
-        schedules_changed = threading.Event()
-        schedules, cancels, orders = SchedulesTable(schedules_changed.set), CancelsTable(), OrderTable()
-        version, partitions, permits = VersionTable(), PartitionsTable(), PermitsTable()
-        inbox, reports = FlowInbox(), TaskReports()
-
-        # The executor's callbacks. `done` receives the tasks that returned None without output, and `ended` the rest.
-        def ended(outcomes: list[Outcome]) -> None:
-            reports.ended(outcomes)
-            inbox.put(outcomes)
-
-        def done(keys: list[int]) -> None:
-            reports.done(keys)
-            inbox.done(keys)
-
-        ledger = KeyService(
-            settings.listen,
-            settings.peers,
-            settings.data_dir / "ledger",
-            cluster=settings.cluster,
-            sync=SyncMode(settings.sync),
-            tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
-            insecure=settings.insecure,
-            joining=settings.join,
-            tables=[
-                limits.table,
-                labels.table,
-                schedules,
-                cancels,
-                version,
-                partitions,
-                orders,
-                orders.bursts,
-                permits,
-                permits.pauses,
-            ],
-            on_failure=self.fail,
-            bind=settings.bound(settings.listen),
-            outwait_previous_session=self._remote_leases.is_set,
-        )
-        executor = Executor(
-            settings.handlers,
-            sources=sources_of(settings),
-            workers=settings.workers,
-            on_outcomes=ended,
-            on_done=done,
-            on_run_times=inbox.ran,
-            on_capacity=inbox.wake,
-            on_progress=reports.progressed,
-            on_output=reports.printed,
-            guarantee=Guarantee(settings.guarantee),
-            task_log=LogForm(settings.log),
-            worker_memory_mb=settings.worker_memory_mb,
-            memory_mb=settings.memory_mb,
-            gather_gap_s=GATHER_GAP_S,
-        )
-        self._core = LocalParts(
-            settings=settings,
-            ledger=ledger,
-            executor=executor,
-            handlers=NodeHandlers(settings, executor, failed=self.fail),
-            limits=limits,
-            labels=labels,
-            schedules=schedules,
-            schedules_changed=schedules_changed,
-            cancels=cancels,
-            orders=orders,
-            permits=permits,
-            version=version,
-            partitions=partitions,
-            inbox=inbox,
-            reports=reports,
-            is_closing=threading.Event(),
-            why_not_ready=self.why_not_ready,
-            failed=self.fail,
-        )
+        self._core = LocalParts(settings, self.why_not_ready, self.fail, outwaits_lease=self._remote_leases.is_set)
 
     def start(self) -> None:
         """Open the ledger, create any missing topics, load the handlers and start consuming tasks.
@@ -188,7 +99,7 @@ class Node(NodeApi):
                 self._remote_leases.set()
             core.handlers.listen_for_workers()
             core.limits.apply(core.executor)
-            core.handlers.set_disabled(core.limits.state().paused_sources())
+            core.handlers.set_disabled(core.limits.state().paused_names(Kind.SOURCE))
             core.handlers.start()
             core.labels.start(core.ledger, core.executor)
             parts.start()

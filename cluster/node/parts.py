@@ -1,4 +1,4 @@
-"""Constructs, starts and stops the parts of a node that need Kafka.
+"""Constructs the parts of a node, and starts and stops those that need Kafka. `LocalParts` has the others.
 
 This module only connects the parts, each of which is explained in its own module. Most of them use the ledger through
 `KeyService`. `Parts.__init__` builds them in dependency order, in three groups:
@@ -17,14 +17,16 @@ from __future__ import annotations
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from enum import Enum, auto
 from functools import partial
+from typing import Protocol
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
-from quorate.cluster.node.api.components import ApiComponents, QueueComponents
+from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.node.cancels.cancels import Cancels
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dead_letters.dead import DeadTasks
@@ -35,17 +37,18 @@ from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.delays.delayer import Delayer
 from quorate.cluster.node.delays.early_runs import EarlyRuns
 from quorate.cluster.node.delays.purged_delays import PurgedDelays
+from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox
-from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
-from quorate.cluster.node.handlers.handlers import NodeHandlers
+from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
 from quorate.cluster.node.handlers.labels import ClusterLabels
 from quorate.cluster.node.handlers.missing_handlers import MissingHandlers
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.housekeeping import Housekeeping
 from quorate.cluster.node.limits.changes import OperatorChanges
+from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.shared_totals import SharedTotals
 from quorate.cluster.node.load.runs import NodeRuns
@@ -59,58 +62,130 @@ from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
-from quorate.cluster.node.permits.named_view import named_limits
 from quorate.cluster.node.permits.permits_table import PermitsTable
-from quorate.cluster.node.queues.backlog import Backlog
+from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.local_tasks import LocalTasks
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.results.result_reader import ResultReader
-from quorate.cluster.node.schedules.scheduler import Scheduler
+from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
-from quorate.cluster.node.task_status.explanations import Explanations
+from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
+from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.task_status.tasks import NodeTasks
-from quorate.cluster.node.task_status.waiters import Waiters
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
-from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics, may_have_old_nodes
-from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic, results_topic
+from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics
+from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.watched_thread import Failed
 from quorate.consensus import ConsensusError, KeyService, SyncMode, TlsFiles
-from quorate.executor import Executor, Guarantee
+from quorate.executor import Executor, Guarantee, Outcome
+from quorate.executor.internal_api import LogForm
 
 FLUSH_S = 2.0  # timeout for flushing the ledger to disk before Kafka offsets are committed
 LEAVE_S = 6.0  # timeout for handing over the partitions
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LocalParts:
-    """The parts that a node has before it reaches Kafka. `failed(error)` is called when a part's thread dies."""
+class Service(Protocol):
+    """A part with threads of its own. `stop` waits for them, and is safe without `start`."""
 
-    settings: NodeSettings
-    ledger: KeyService
-    executor: Executor
-    handlers: NodeHandlers
-    limits: LimitsInForce
-    labels: ClusterLabels
-    schedules: SchedulesTable
-    schedules_changed: threading.Event
-    cancels: CancelsTable
-    orders: OrderTable
-    permits: PermitsTable
-    version: VersionTable
-    partitions: PartitionsTable
-    inbox: FlowInbox
-    reports: TaskReports
-    is_closing: threading.Event  # set when the node is stopping, and its tasks have ended
-    why_not_ready: Callable[[], str]
-    failed: Callable[[BaseException], None]
+    @property
+    def start(self) -> Callable[..., None]: ...
+
+    @property
+    def stop(self) -> Callable[[], None]: ...
+
+
+class Start(Enum):
+    """When a service is started."""
+
+    WITH_NODE = auto()
+    TOPICS_OWNED = auto()  # only then may it change topic settings, or delete or write records
+    CAUGHT_UP = auto()  # and this node's copy of the ledger is current, so tasks may be read
+    SEPARATELY = auto()  # with arguments, or by a chore when it has work
+
+
+class LocalParts:
+    """The parts that a node has before it reaches Kafka. They include those of a `NodeContext`.
+
+    `failed(error)` is called when a part's thread dies. `outwaits_lease` makes the ledger wait until the lease of this
+    node's previous session has ended.
+    """
+
+    def __init__(
+        self, settings: NodeSettings, why_not_ready: Callable[[], str], failed: Failed, *, outwaits_lease: bool
+    ) -> None:
+        self.settings, self.why_not_ready, self.failed = settings, why_not_ready, failed
+        self.is_closing = threading.Event()  # set when the node is stopping, and its tasks have ended
+        self.limits = LimitsInForce(settings.max_backlog_s)
+        self.labels = ClusterLabels(settings.listen, failed=failed)
+        self.schedules_changed = threading.Event()
+        self.schedules = SchedulesTable(self.schedules_changed.set)
+        self.cancels, self.orders = CancelsTable(), OrderTable()
+        self.version, self.partitions, self.permits = VersionTable(), PartitionsTable(), PermitsTable()
+        self.inbox, self.reports = FlowInbox(), TaskReports()
+        self.ledger = KeyService(
+            settings.listen,
+            settings.peers,
+            settings.data_dir / "ledger",
+            cluster=settings.cluster,
+            sync=SyncMode(settings.sync),
+            tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
+            insecure=settings.insecure,
+            joining=settings.join,
+            tables=[
+                self.limits.table,
+                self.labels.table,
+                self.schedules,
+                self.cancels,
+                self.version,
+                self.partitions,
+                self.orders,
+                self.orders.bursts,
+                self.permits,
+                self.permits.pauses,
+            ],
+            on_failure=failed,
+            bind=settings.bound(settings.listen),
+            outwait_previous_session=outwaits_lease,
+        )
+        self.executor = Executor(
+            settings.handlers,
+            sources=sources_of(settings),
+            workers=settings.workers,
+            on_outcomes=self._ended,
+            on_done=self._done,
+            on_run_times=self.inbox.ran,
+            on_costs=self.inbox.corrected,
+            on_capacity=self.inbox.wake,
+            on_progress=self.reports.progressed,
+            on_output=self.reports.printed,
+            guarantee=Guarantee(settings.guarantee),
+            task_log=LogForm(settings.log),
+            worker_memory_mb=settings.worker_memory_mb,
+            memory_mb=settings.memory_mb,
+            gather_gap_s=GATHER_GAP_S,
+        )
+        self.handlers = NodeHandlers(settings, self.executor, failed=failed)
+        self.others = OtherNodes(self.ledger)
+
+    # The executor's callbacks. `_done` receives the tasks that returned None without output, and `_ended` the rest.
+    def _ended(self, outcomes: list[Outcome]) -> None:
+        self.reports.ended(outcomes)
+        self.inbox.ended(outcomes)
+
+    def _done(self, keys: list[int]) -> None:
+        self.reports.done(keys)
+        self.inbox.done(keys)
 
 
 class Parts:
@@ -127,9 +202,6 @@ class Parts:
         self.is_started = False
         settings, ledger, executor, limits = core.settings, core.ledger, core.executor, core.limits
         kafka, prefix, failed = settings.kafka_access, settings.prefix, core.failed
-        guarantee = Guarantee(settings.guarantee)
-        lane_for = core.labels.lane_for
-        other_nodes = OtherNodes(ledger)
 
         def is_voter() -> bool:
             return settings.listen in ledger.members()
@@ -138,12 +210,10 @@ class Parts:
         flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
         flushes = FlushBarrier(partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
 
-        # Versions 0.1 and 0.2 used other ("legacy") topics. `Upgrade` switches the cluster to the current ones.
-        has_legacy = has_legacy_topics(settings)
-        upgrade = Upgrade(ledger, core.version, has_legacy and may_have_old_nodes(settings), failed)
+        upgrade = Upgrade(ledger, core.version, failed)
 
         # Notices replaced topics, and collects the problems with Kafka.
-        self._watch = watch = TopicWatch(kafka, [*all_topics(prefix), owner_topic(prefix)], failed)
+        watch = TopicWatch(kafka, [*all_topics(prefix), owner_topic(prefix)], failed)
 
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
         # all replicas must acknowledge. `name` labels a producer's thread.
@@ -156,67 +226,42 @@ class Parts:
 
         # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
         self._ownership = TopicOwnership(
-            settings,
-            ledger,
-            core.orders,
+            core,
             durable,
-            on_owned=self._start_topic_upkeep,
+            on_owned=partial(self._start, Start.TOPICS_OWNED),
             on_caught_up=self._start_reading,  # called next, once this node's copy of the ledger is current
-            failed=failed,
             watch=watch,
         )
 
         # 1. The parts that run tasks.
         history_buffer = HistoryBuffer(is_enabled=settings.history_mb > 0)
-        context = FlowContext(
-            settings=settings,
-            ledger=ledger,
-            executor=executor,
-            limits=limits,
-            labels=core.labels,
-            others=other_nodes,
-            cancels=core.cancels,
-            orders=core.orders,
-            permits=core.permits,
-        )
         shared_consumer = self._ownership.kafka_client  # lets the scanner close its own consumer while it is idle
         self._scanner = scanner = LogScanner(
             kafka, prefix, core.inbox, flushes, producer=durable, failed=failed, monitor=shared_consumer, watch=watch
         )
-        self._flow = flow = FlowThread(context, scanner, durable, core.inbox, history_buffer, failed=failed)
+        self._flow = flow = FlowThread(core, scanner, durable, core.inbox, history_buffer)
         is_replaced = partial(is_record_replaced, ledger, core.orders.bursts)
         self._delayer = Delayer(
-            kafka,
-            prefix,
+            core,
             durable,
-            ledger,
             flow,
-            name=settings.name,
-            lane_for=lane_for,
             flushes=flushes,
-            failed=failed,
             watch=watch,
             is_refused=lambda handler: handler in self.api.submits.cluster_backlog().filling,
             is_replaced=is_replaced,
         )
         self._partition_keeper = PartitionKeeper(
-            settings.listen,
-            ledger,
+            core,
             core.partitions,
             core.version,
             scanner,
             [self._delayer],
-            is_new_cluster=not has_legacy,
-            failed=failed,
+            is_new_cluster=not has_legacy_topics(settings),
         )
-        self._drain = Drain(settings.listen, limits.state, ledger, executor, flow, self._partition_keeper)
+        self._drain = Drain(core, flow, self._partition_keeper)
         self._results = ResultReader(
-            kafka,
-            results_topic(prefix),
-            dead_topic(prefix),
+            settings,
             durable,
-            ttl_s=settings.result_ttl_s,
-            data_dir=settings.data_dir,
             is_voter=is_voter,
             first_unissued_key=partial(_first_unissued_key, ledger),
             failed=failed,
@@ -225,59 +270,49 @@ class Parts:
 
         # 2. The parts that answer API requests.
         # Remembers remote workers' handlers across a restart, so that submits are accepted before a worker connects.
-        absent_handlers = AbsentHandlers(settings.data_dir, executor.handlers)
+        absent = AbsentHandlers(settings.data_dir, executor.handlers)
+        guarantee = Guarantee(settings.guarantee)
+        known = KnownHandlers(
+            executor.handlers, core.others.directory, limits.rules, lambda: absent.day_by_handler, guarantee
+        )
+        debounced = DebouncedSubmits(
+            prefix, ledger, durable, core.orders.bursts, core.others, lambda: core.cancels.state.unwanted, limits.rules
+        )
         submits = Submits(
-            prefix,
+            Routes(prefix, known, core.labels.lane_for, limits.max_backlog_s),
             ledger,
             bulk,
             prompt,
             durable,
-            handlers=executor.handlers,
-            guarantee=guarantee,
-            lane_for=lane_for,
-            max_backlog_s=limits.max_backlog_s,
-            directory=other_nodes.directory,
-            rules=limits.rules,
-            writes_task_log=upgrade.writes_task_log,  # whether tasks go to the task topic, or to the legacy topics
             may_issue_keys=self._ownership.is_confirmed.wait,
-            absent=lambda: absent_handlers.day_by_handler,
-            before_0_5=other_nodes.before_0_5,
-            debounced=DebouncedSubmits(
-                prefix,
-                ledger,
-                durable,
-                core.orders.bursts,
-                other_nodes,
-                cancelling=lambda: core.cancels.state.unwanted,
-                rules=limits.rules,
-            ),
+            older_than=core.others.older_than,
+            debounced=debounced,
         )
         self._history = TaskHistory(
             kafka, prefix, prompt, history_buffer, node=settings.name, is_kept=settings.history_mb > 0
         )
         delay_lookup = DelayLookup(kafka, prefix, is_replaced, watch)  # finds delayed tasks by ID
         delayed = DelayedTasks(kafka, prefix, ledger, is_replaced)  # lists them by due time
-        dead = DeadTasks(kafka, prefix, ledger, self._results, submits, durable, other_nodes)
+        dead = DeadTasks(kafka, dead_topic(prefix), ledger, self._results, submits, durable, core.others)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
         doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision
         changes = OperatorChanges(
             ledger,
             limits,
-            core.version,
-            other_nodes,
+            core.others,
             core.permits.pauses,
-            lambda: core.permits.clock.read(time.monotonic(), time.time_ns() // 1_000_000),
+            lambda: core.permits.clock.read(time.monotonic(), wall_clock_ms()),
         )
         missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
-            other_nodes, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
+            core.others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
         run_statistics = NodeRuns(
             settings.name, executor, submitted=submits.stored_counts, retried=self._flow.retried, dead=self._flow.died
         )
-        scheduler = Scheduler(  # creates the tasks of schedules when they are due
+        scheduler = ScheduleRunner(  # creates the tasks of schedules when they are due
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, durable, failed=failed
         )
-        waiters = Waiters(ledger.executed, core.is_closing, failed)
+        waiters = FinishWaits(ledger.executed, core.is_closing, failed)
 
         def ledger_changed() -> None:
             waiters.ledger_changed()
@@ -286,8 +321,7 @@ class Parts:
         ledger.on_change = ledger_changed
         flow.follow_dead_letters(self._results.is_discarded)
         task_states = NodeTasks(  # answers queries about tasks' states and results
-            settings.name,
-            ledger,
+            core,
             self._flow,
             self._results,
             core.reports,
@@ -295,38 +329,25 @@ class Parts:
             waiters=waiters,
             loss=lambda: self._ownership.loss,  # describes an earlier ledger that was lost, if any
         )
-        backlog = Backlog(
-            submits,
-            other_nodes,
-            local_handlers=executor.handlers,
-            limits=limits,
-            lane_for=lane_for,
-            partition_count=lambda: scanner.task_partitions,
-        )
+        backlog = BacklogTracker(core, submits, partition_count=lambda: scanner.task_partitions)
         local_tasks = LocalTasks(settings.name, prefix, flow, executor)
         # Asks the other nodes for their tasks, and answers the same query from them.
-        peer_queries = PeerQueries(settings.listen, ledger, local_tasks.reply, failed)
+        peer_queries = PeerQueries(core, local_tasks.reply)
         parts_with_counters = (flow, submits, dead, doubts, scheduler, scanner, missing, self._history)
         self.api = ApiComponents(
             ledger=ledger,
             topic_ownership=self._ownership,
             submits=submits,
             tasks=task_states,
-            explanations=Explanations(
-                settings.name,
-                ledger,
-                executor,
-                self._flow,
+            explanations=TaskInspector(
+                core,
+                flow,
                 task_states,
                 delay_lookup,
                 stored_tasks,
                 self._history,
                 submits,
-                other_nodes,
-                core.orders,
                 peer_queries,
-                limits=limits.state,
-                lane_for=lane_for,
                 is_discarded=self._results.is_discarded,
             ),
             cancels=Cancels(settings.name, ledger, core.cancels, self._history),
@@ -335,19 +356,11 @@ class Parts:
             doubts=doubts,
             history=self._history,
             views=NodeViews(
-                settings,
-                ledger,
-                executor,
+                core,
+                flow,
                 submits,
-                limits.state,
-                core.labels.table,
-                named_limits=lambda: named_limits(
-                    executor.handlers, other_nodes.directory(), limits.rules(), core.permits, int(1000 * time.time())
-                ),
                 why_not_ready=core.why_not_ready,
                 counted=parts_with_counters,
-                summary=lambda: flow.summary,
-                lane_for=lane_for,
                 drain=self._drain,
                 problems=watch.problems,
                 loss=lambda: self._ownership.loss,
@@ -358,15 +371,11 @@ class Parts:
             missing=missing,
             upgrade=upgrade,
             schedules=Schedules(ledger, core.schedules, submits),  # adds, changes and lists schedules
-            queues=QueueComponents(
-                ledger=ledger,
-                backlog=backlog,
-                peers=peer_queries,
-                waiting=WaitingTasks(kafka, prefix, ledger),
-                delayed=delayed,
-                early=EarlyRuns(prefix, ledger, delay_lookup, durable),
-                partition_count=lambda: scanner.task_partitions,
-            ),
+            backlog=backlog,
+            peers=peer_queries,
+            waiting=WaitingTasks(kafka, prefix, ledger),
+            early=EarlyRuns(prefix, ledger, delay_lookup, durable),
+            partition_count=lambda: scanner.task_partitions,
         )
 
         # 3. The parts that do periodic background work.
@@ -378,67 +387,60 @@ class Parts:
             is_settled=self._results.is_settled,
             watch=watch,
         )
-        self._topic_chores = TopicChores(settings, ledger, settled, self._ownership, core.orders, watch, failed=failed)
+        topic_chores = TopicChores(core, settled, self._ownership, watch)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
-        purged_delays = PurgedDelays(
-            ledger, core.orders, limits, core.labels, delay_lookup, delayed, self._history, failed=failed
-        )
+        purged_delays = PurgedDelays(core, delay_lookup, delayed, self._history)
         delay_indexer = DelayIndexer(delay_lookup, failed)
-        housekeeping = Housekeeping(
-            settings,
-            limits,
-            ledger,
-            executor,
-            other_nodes,
-            absent_handlers,
-            self._flow,
-            core.reports,
-            backlog,
-            self._topic_chores,
-            dead,
-            chores=(
-                cluster_limit_shares.start_if_needed,
-                lambda: scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
-                self._drain.apply,
-                doubts.watch,
-                delay_lookup.close_if_idle,
-                run_statistics.sample,
-                self._history.store,
-                lambda: core.handlers.set_disabled(limits.state().paused_sources()),
-                # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
-                *(() if settings.workers_listen else [LastWill(settings.listen, ledger, executor, tls).renew]),
-                VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
-                OrderKeeper(ledger, core.orders).propose,  # cleans up the table of ordered tasks
-                lambda: purged_delays.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
-                lambda: delay_indexer.start_if_needed(backlog.delayed) if is_voter() else None,
-            ),
-            failed=failed,
+        chores = (
+            cluster_limit_shares.start_if_needed,
+            lambda: scheduler.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
+            self._drain.apply,
+            doubts.watch,
+            delay_lookup.close_if_idle,
+            run_statistics.sample,
+            self._history.store,
+            lambda: core.handlers.set_disabled(limits.state().paused_names(Kind.SOURCE)),
+            # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
+            *(() if settings.workers_listen else [LastWill(settings.listen, ledger, executor, tls).renew]),
+            VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
+            OrderKeeper(ledger, core.orders).propose,  # cleans up the table of ordered tasks
+            lambda: purged_delays.start_if_needed() if self._ownership.is_confirmed.is_set() else None,
+            lambda: delay_indexer.start_if_needed(backlog.delayed) if is_voter() else None,
         )
+        housekeeping = Housekeeping(core, absent, flow, core.reports, backlog, topic_chores, dead, chores)
 
-        # `start` starts the services in this order, after the flow thread. `stop_dispatching` stops them in reverse.
-        self._services = (peer_queries, upgrade, housekeeping, self._ownership)
-        self._started_by_housekeeping = (scheduler, cluster_limit_shares, purged_delays, delay_indexer)
+        # Services are started in this order, and stopped in reverse: first those that use the executor.
+        self._services: dict[Service, Start] = {
+            watch: Start.WITH_NODE,
+            self._results: Start.TOPICS_OWNED,
+            topic_chores: Start.TOPICS_OWNED,
+            scanner: Start.CAUGHT_UP,
+            flow: Start.SEPARATELY,
+            self._delayer: Start.CAUGHT_UP,
+        }
+        self._dispatch_services: dict[Service, Start] = {
+            **dict.fromkeys((delay_indexer, purged_delays, cluster_limit_shares, scheduler), Start.SEPARATELY),
+            **dict.fromkeys((peer_queries, upgrade, housekeeping, self._ownership), Start.WITH_NODE),
+        }
 
     def start(self) -> None:
         """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""
         self.is_started = True
         self._drain.apply()  # the node may have been drained before it restarted
         self._flow.start(self._delayer, self._partition_keeper)
-        self._watch.start()
-        for service in self._services:
-            service.start()
+        self._start(Start.WITH_NODE)
 
-    def _start_topic_upkeep(self) -> None:
-        """Start the parts that change topic settings, or delete or write records."""
-        for part in (self._results, self._topic_chores):
-            part.start()
+    def _start(self, now: Start) -> None:
+        for service, when in (self._services | self._dispatch_services).items():
+            if when is now:
+                service.start()
 
     def _start_reading(self, lost_below: int) -> None:
         """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
         self._flow.lose_ledger(lost_below)  # only records the boundary
-        for part in (self._scanner, self._delayer, self._partition_keeper):
-            part.start()
+        self._start(Start.CAUGHT_UP)
+        self._partition_keeper.start()  # it outlives the services, to hand over their partitions
 
     def why_not_ready(self) -> str:
         """Return why this node is not ready, or "" if it is.
@@ -454,7 +456,7 @@ class Parts:
     def stop_dispatching(self) -> None:
         """Stop the parts that use the executor, and offer it no more tasks."""
         self._flow.stop_running()
-        for service in (*self._services[::-1], *self._started_by_housekeeping):
+        for service in reversed(self._dispatch_services):
             service.stop()
 
     def hand_over(self) -> None:
@@ -468,8 +470,8 @@ class Parts:
         """
         self._flow.drain(marks_within_s)
         self.hand_over()
-        for part in (self._delayer, self._flow, self._scanner, self._topic_chores, self._results, self._watch):
-            part.stop()
+        for service in reversed(self._services):
+            service.stop()
         self._history.store()
         self.stop_producers()
         self._ownership.leave()

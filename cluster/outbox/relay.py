@@ -16,10 +16,10 @@ import logging
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
-from types import TracebackType
 from typing import Any
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.outbox.database import Database, database_of, describe_error
 from quorate.cluster.outbox.outbox_table import (
     ORDER_KEY_PATTERN,
@@ -68,9 +68,7 @@ class Relay:
         self.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
     def start(self) -> None:
@@ -146,7 +144,7 @@ class Relay:
     def _due_rows(self, database: Database) -> list[OutboxRow]:
         """Return the next rows that are due, as many as fit in a round. In PostgreSQL they are now locked."""
         lock_clause = "" if database.is_sqlite else ROW_LOCK_CLAUSE
-        now_ms = int(time.time() * 1000)
+        now_ms = wall_clock_ms()
         lengths = database.execute(self._table.select_sizes + lock_clause, {"now_ms": now_ms, "count": ROWS_MAX})
         if not lengths:
             return []
@@ -165,7 +163,7 @@ class Relay:
             keys = self._client.reserve(len(rows), KEYS_S)
         except QuorateError as error:  # rows that have a key can still be submitted
             self._cluster_outage.note_error(str(error))
-            try_ms = int(time.time() * 1000) + RETRY_MS
+            try_ms = wall_clock_ms() + RETRY_MS
             self._postpone(database, {row.id: RowUpdate(try_ms, row.refusals, str(error)) for row in rows})
         else:
             assignments = [{"id": row.id, "task_key": key} for row, key in zip(rows, keys, strict=True)]

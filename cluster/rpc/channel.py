@@ -19,25 +19,22 @@ from weakref import WeakKeyDictionary
 import grpc
 import grpc.aio
 
-from quorate.cluster.rpc import quorate_pb2_grpc, wire
+from quorate.cluster.rpc import quorate_pb2_grpc
 from quorate.cluster.rpc.caller_errors import error_of
 from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.values.errors import Unavailable
-from quorate.executor.internal_api import CLIENT_KEEPALIVE
+from quorate.executor.internal_api import CLIENT_OPTIONS
 
 if TYPE_CHECKING:
     from quorate.executor.internal_api import Access
 
 OPTIONS = [
-    ("grpc.max_receive_message_length", wire.MESSAGE_BYTES_MAX),
-    ("grpc.max_send_message_length", wire.MESSAGE_BYTES_MAX),
     ("grpc.initial_reconnect_backoff_ms", 100),  # a restarted node is found again within a second
     # Despite its name, this is the connect timeout. It is shorter than the timeout of one attempt of a call, so a
     # failure to connect is reported as such, and not as an expired deadline.
     ("grpc.min_reconnect_backoff_ms", 4000),
     ("grpc.max_reconnect_backoff_ms", 1000),
-    ("grpc.enable_http_proxy", 0),  # nodes are addressed directly
-    *CLIENT_KEEPALIVE,
+    *CLIENT_OPTIONS,
 ]
 
 
@@ -59,6 +56,14 @@ class _Credentials:
             return self._access.client()
         except ExecutorError as error:
             raise Unavailable(f"cannot use the API credentials: {error}") from None
+
+    def connect(self, api: Any, address: str) -> tuple[Any, Any]:
+        """Return a new channel and its stub. `api` is the module `grpc` or `grpc.aio`."""
+        if (tls := self.tls()) is None:
+            channel = api.insecure_channel(address, options=OPTIONS)
+        else:
+            channel = api.secure_channel(address, tls, options=OPTIONS)
+        return channel, quorate_pb2_grpc.QuorateStub(channel)  # type: ignore[no-untyped-call]
 
     def is_renewed(self) -> bool:
         """Return whether the files have changed since this method last read them."""
@@ -90,12 +95,7 @@ class Channels:
     def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
         with self._lock:
             if address not in self._open:
-                credentials = self._credentials.tls()
-                if credentials is None:
-                    channel = grpc.insecure_channel(address, options=OPTIONS)
-                else:
-                    channel = grpc.secure_channel(address, credentials, options=OPTIONS)
-                self._open[address] = (channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
+                self._open[address] = self._credentials.connect(grpc, address)
             _, stub = self._open[address]
         try:
             return getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)
@@ -136,12 +136,7 @@ class AsyncChannels:
     async def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
         opened = self._by_loop.setdefault(asyncio.get_running_loop(), {})
         if address not in opened:
-            credentials = self._credentials.tls()
-            if credentials is None:
-                channel = grpc.aio.insecure_channel(address, options=OPTIONS)
-            else:
-                channel = grpc.aio.secure_channel(address, credentials, options=OPTIONS)
-            opened[address] = (channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
+            opened[address] = self._credentials.connect(grpc.aio, address)
         _, stub = opened[address]
         try:
             return await getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)

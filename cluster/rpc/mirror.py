@@ -1,8 +1,8 @@
 """Converts dataclasses to and from protobuf messages that have the same field names.
 
 A field that is added to both a dataclass and the .proto file needs no code here, and a test fails if it is added to
-only one. The one special field is `arguments`, a task's encoded arguments: the time zones of its datetimes travel in a
-separate message field, `zones`. Tasks and their answers are too frequent for reflection, so `wire.py` converts them
+only one. The special fields are `arguments` and `result`, which are encoded values: the time zones of their datetimes
+travel in a separate message field, `zones`. Submits are too frequent for reflection, so `wire.py` converts them
 explicitly.
 """
 
@@ -10,7 +10,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import fields, is_dataclass
-from functools import cache
+from enum import Enum
+from functools import cache, partial
 from types import NoneType, UnionType
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
@@ -20,6 +21,7 @@ Value = TypeVar("Value")
 Message = TypeVar("Message")
 
 _Converter = Callable[[Any], Any]  # converts one field of a message
+_PAYLOADS = ("arguments", "result")
 
 
 def fill(message: Message, value: Any) -> Message:
@@ -29,14 +31,17 @@ def fill(message: Message, value: Any) -> Message:
         name, field_value = field.name, getattr(value, field.name)
         if field_value is None:
             continue
-        if name == "arguments":
-            target.arguments, target.zones = split_zones(field_value)
+        if name in _PAYLOADS:
+            payload, target.zones = split_zones(field_value)
+            setattr(target, name, payload)
+        elif is_dataclass(field_value):
+            fill(getattr(target, name), field_value)
         elif isinstance(field_value, dict):
             getattr(target, name).update(field_value)
         elif isinstance(field_value, tuple):
             add_all(getattr(target, name), field_value)
         else:
-            setattr(target, name, field_value)
+            setattr(target, name, field_value.value if isinstance(field_value, Enum) else field_value)
     return message
 
 
@@ -60,7 +65,7 @@ def read(kind: type[Value], message: Any) -> Value:
 
 
 def _field(message: Any, name: str) -> Any:
-    return join_zones(message.arguments, message.zones) if name == "arguments" else getattr(message, name)
+    return join_zones(getattr(message, name), message.zones) if name in _PAYLOADS else getattr(message, name)
 
 
 @cache
@@ -82,4 +87,6 @@ def _converter(hint: Any) -> tuple[bool, _Converter]:
         return False, tuple
     if get_origin(hint) is dict:
         return False, dict
-    return False, lambda scalar: scalar
+    if is_dataclass(hint):
+        return False, partial(read, hint)  # type: ignore[arg-type]
+    return False, hint if issubclass(hint, Enum) else lambda scalar: scalar

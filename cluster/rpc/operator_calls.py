@@ -7,14 +7,18 @@ the node's method. A new call therefore needs a row here, its messages in the .p
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass, is_dataclass
+from collections.abc import Callable, Mapping, Sequence, Sized
+from dataclasses import KW_ONLY, dataclass, is_dataclass, replace
 from typing import Any
 
 from google.protobuf.message_factory import GetMessageClass
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.mirror import add_all, fill, read
+from quorate.cluster.rpc.wire import TASKS_MAX
+from quorate.cluster.values.configuration.addresses import parse_addresses
+from quorate.cluster.values.configuration.api_roles import Role
+from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import OutputView
 from quorate.cluster.values.views import (
@@ -60,6 +64,8 @@ class OperatorCall:
         is_change: Whether the call changes state. The server drops such a call if its caller has disconnected, because
             a late execution could undo the caller's next change.
         attempt_s: The timeout per node, if it is longer than the default.
+        role: The role that the caller's token needs.
+        check: Validates the request before the node sees it. Raises `Refused`.
     """
 
     name: str
@@ -70,6 +76,8 @@ class OperatorCall:
     is_list: bool = False
     is_change: bool = False
     attempt_s: float | None = None
+    role: Role = Role.OPERATE
+    check: Callable[[Any], None] = lambda request: None
 
     def request(self) -> Any:
         """Return an empty request message."""
@@ -80,46 +88,95 @@ class OperatorCall:
         return GetMessageClass(METHODS[self.name].output_type)()
 
 
+def check_count(items: Sized) -> None:
+    """Raise `Refused` unless a call has 1 to `TASKS_MAX` items."""
+    if not 1 <= len(items) <= TASKS_MAX:
+        raise Refused(f"{len(items)} tasks in one call: send 1 to {TASKS_MAX}")
+
+
+def _keys(request: Any) -> None:
+    check_count(request.keys)
+
+
+def _keys_or_all(request: Any) -> None:
+    if request.keys:
+        check_count(request.keys)
+
+
+def _dead_filter(request: Any) -> None:
+    if selected := [*request.filter.keys, *request.filter.places]:
+        check_count(selected)
+
+
+def _member(request: Any) -> None:
+    try:
+        parse_addresses(request.node)
+    except SettingsError:
+        raise Refused(
+            f"{request.node[:100]!r} is not a valid member address: expected the host:port of the node's --listen"
+        ) from None
+
+
+def _member_change(name: str, function: str) -> OperatorCall:
+    """Return a call that changes the members, and answers with the new group."""
+    return OperatorCall(
+        name, function, None, "group", is_list=True, attempt_s=MEMBER_CHANGE_S, is_change=True, check=_member
+    )
+
+
 _TABLE = (
-    OperatorCall("View", "view", NodeView),
-    OperatorCall("Members", "members", MemberView, "members", is_list=True),
-    OperatorCall("AddMember", "add_member", None, "group", is_list=True, attempt_s=MEMBER_CHANGE_S, is_change=True),
-    OperatorCall(
-        "RemoveMember", "remove_member", None, "group", is_list=True, attempt_s=MEMBER_CHANGE_S, is_change=True
-    ),
+    OperatorCall("View", "view", NodeView, role=Role.READ),
+    OperatorCall("Members", "members", MemberView, "members", is_list=True, role=Role.READ),
+    _member_change("AddMember", "add_member"),
+    _member_change("RemoveMember", "remove_member"),
     OperatorCall("FinishUpgrade", "finish_upgrade", None, "excluded", is_list=True, is_change=True),
-    OperatorCall("SessionEnded", "session_ended"),
-    OperatorCall("Machine", "machine", MachineView, attempt_s=SCAN_S),
-    OperatorCall("Lanes", "lanes", LanesView),
-    OperatorCall("Runs", "runs", RunsView),
-    OperatorCall("Labels", "labels", LabelView, "labels", is_list=True),
-    OperatorCall("Handlers", "handlers", HandlersView),
+    # This report that a node has stopped needs no token, because the receiving node verifies it.
+    OperatorCall("SessionEnded", "session_ended", role=Role.ANYONE, check=_member),
+    OperatorCall("Machine", "machine", MachineView, attempt_s=SCAN_S, role=Role.READ),
+    OperatorCall("Lanes", "lanes", LanesView, role=Role.READ),
+    OperatorCall("Runs", "runs", RunsView, role=Role.READ),
+    OperatorCall("Labels", "labels", LabelView, "labels", is_list=True, role=Role.READ),
+    OperatorCall("Handlers", "handlers", HandlersView, role=Role.READ),
     OperatorCall("ReloadHandlers", "reload_handlers", HandlersView),
-    OperatorCall("Limits", "limits", LimitsView),
+    OperatorCall("Limits", "limits", LimitsView, role=Role.READ),
     OperatorCall("ChangeLimit", "change_limit", LimitsView, is_change=True),
-    OperatorCall("PauseLimit", "pause_limit", LimitsView, is_change=True),
+    OperatorCall("PauseLimit", "pause_limit", LimitsView, is_change=True, role=Role.SUBMIT),
     OperatorCall("RenameHandler", "rename_handler", HandlersView, is_change=True),
-    OperatorCall("FreeUnique", "free_unique", None, "key", is_change=True),
-    OperatorCall("Output", "output", OutputView, "output"),
-    OperatorCall("Dead", "dead", DeadPage, attempt_s=SCAN_S),
-    OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=SCAN_S, is_change=True),
-    OperatorCall("Delayed", "delayed", DelayedPage, attempt_s=SCAN_S),
-    OperatorCall("Doubts", "doubts", DoubtsPage, attempt_s=SCAN_S),
-    OperatorCall("ResolveDoubts", "resolve_doubts", ResolvedView, "keys", is_list=True, is_change=True),
-    OperatorCall("Overtaken", "overtaken", OvertakenPage),
-    OperatorCall("History", "history", HistoryPage, attempt_s=SCAN_S),
-    OperatorCall("Explain", "explain", ExplainView, attempt_s=SCAN_S),
+    OperatorCall("FreeUnique", "free_unique", None, "key", is_change=True, role=Role.SUBMIT),
+    OperatorCall("FindUnique", "find_unique", None, "key", role=Role.READ),
+    OperatorCall("RetryDead", "retry_dead", attempt_s=SCAN_S, is_change=True),
+    OperatorCall("Output", "output", OutputView, "output", role=Role.READ),
+    OperatorCall("Dead", "dead", DeadPage, attempt_s=SCAN_S, role=Role.READ, check=_dead_filter),
+    OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=SCAN_S, is_change=True, check=_dead_filter),
+    OperatorCall("Delayed", "delayed", DelayedPage, attempt_s=SCAN_S, role=Role.READ),
+    OperatorCall("Doubts", "doubts", DoubtsPage, attempt_s=SCAN_S, role=Role.READ, check=_keys_or_all),
+    OperatorCall("ResolveDoubts", "resolve_doubts", ResolvedView, "keys", is_list=True, is_change=True, check=_keys),
+    OperatorCall("Overtaken", "overtaken", OvertakenPage, role=Role.READ),
+    OperatorCall("History", "history", HistoryPage, attempt_s=SCAN_S, role=Role.READ),
+    OperatorCall("Explain", "explain", ExplainView, attempt_s=SCAN_S, role=Role.READ),
     OperatorCall("AddSchedule", "add_schedule", None, "is_new", is_change=True),
     OperatorCall("ChangeSchedule", "change_schedule", is_change=True),
-    OperatorCall("Schedules", "schedules", SchedulesPage),
-    OperatorCall("Queues", "queues", QueuesView),
-    OperatorCall("Unfinished", "unfinished", UnfinishedPage, attempt_s=SCAN_S),
-    OperatorCall("RunNow", "run_now", RunNowView, "tasks", is_list=True, attempt_s=SCAN_S, is_change=True),
+    OperatorCall("Schedules", "schedules", SchedulesPage, role=Role.READ),
+    OperatorCall("Queues", "queues", QueuesView, role=Role.READ),
+    OperatorCall("Unfinished", "unfinished", UnfinishedPage, attempt_s=SCAN_S, role=Role.READ),
+    OperatorCall("RunNow", "run_now", RunNowView, "tasks", is_list=True, attempt_s=SCAN_S, is_change=True, check=_keys),
 )
-CALLS: Mapping[str, OperatorCall] = {call.name: call for call in _TABLE}
+# A node before 0.5 would ignore the `tenant` of these calls. Such a request uses a second name, which that node refuses.
+OF_TENANT = "OfTenant"
+_OF_TENANT = [replace(call, name=call.name + OF_TENANT) for call in _TABLE if call.name + OF_TENANT in METHODS]
+CALLS: Mapping[str, OperatorCall] = {call.name: call for call in (*_TABLE, *_OF_TENANT)}
+_APPLICATION_ROLES = {
+    **dict.fromkeys(("Submit", "Reserve", "Cancel"), Role.SUBMIT),
+    **dict.fromkeys(("Status", "Wait", "Count"), Role.READ),
+}
 # The dataclasses that appear in requests, by the name of their message type.
 VALUES: Mapping[str, Any] = {"DeadFilter": DeadFilter, "Schedule": Schedule, "TaskFilter": TaskFilter}
 ARGUMENTS = {"filter": "chosen"}  # request field -> parameter of the node's method, where the names differ
+
+
+def needed_role(name: str) -> Role:
+    """Return the role that an RPC requires, whether it is an operator call or not."""
+    return CALLS[name].role if name in CALLS else _APPLICATION_ROLES.get(name, Role.OPERATE)
 
 
 def request_of(call: OperatorCall, fields: Mapping[str, Any]) -> Any:

@@ -112,13 +112,39 @@ class ReserveResponse(_message.Message):
     count: int
     def __init__(self, first: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
+class TaskDescription(_message.Message):
+    __slots__ = ("handler", "tenant", "kind", "priority", "guarantee", "cost", "submitted_ms", "expires_ms", "failed_attempts", "error")
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    PRIORITY_FIELD_NUMBER: _ClassVar[int]
+    GUARANTEE_FIELD_NUMBER: _ClassVar[int]
+    COST_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
+    FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    handler: str
+    tenant: str
+    kind: str
+    priority: str
+    guarantee: str
+    cost: int
+    submitted_ms: int
+    expires_ms: int
+    failed_attempts: int
+    error: str
+    def __init__(self, handler: _Optional[str] = ..., tenant: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., cost: _Optional[int] = ..., submitted_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+
 class StatusRequest(_message.Message):
-    __slots__ = ("keys", "with_result")
+    __slots__ = ("keys", "with_result", "with_description")
     KEYS_FIELD_NUMBER: _ClassVar[int]
     WITH_RESULT_FIELD_NUMBER: _ClassVar[int]
+    WITH_DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedScalarFieldContainer[int]
     with_result: bool
-    def __init__(self, keys: _Optional[_Iterable[int]] = ..., with_result: _Optional[bool] = ...) -> None: ...
+    with_description: bool
+    def __init__(self, keys: _Optional[_Iterable[int]] = ..., with_result: _Optional[bool] = ..., with_description: _Optional[bool] = ...) -> None: ...
 
 class Progress(_message.Message):
     __slots__ = ("done", "total", "note")
@@ -131,7 +157,7 @@ class Progress(_message.Message):
     def __init__(self, done: _Optional[float] = ..., total: _Optional[float] = ..., note: _Optional[str] = ...) -> None: ...
 
 class TaskStatus(_message.Message):
-    __slots__ = ("key", "state", "result", "zones", "error", "node", "progress", "attempt", "session", "is_result_gone", "due_ms", "when_due", "error_classes", "traceback")
+    __slots__ = ("key", "state", "result", "zones", "error", "node", "progress", "attempt", "session", "is_result_gone", "due_ms", "when_due", "error_classes", "traceback", "description")
     KEY_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
@@ -146,6 +172,7 @@ class TaskStatus(_message.Message):
     WHEN_DUE_FIELD_NUMBER: _ClassVar[int]
     ERROR_CLASSES_FIELD_NUMBER: _ClassVar[int]
     TRACEBACK_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     key: int
     state: str
     result: bytes
@@ -160,7 +187,8 @@ class TaskStatus(_message.Message):
     when_due: str
     error_classes: _containers.RepeatedScalarFieldContainer[str]
     traceback: str
-    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., result: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., error: _Optional[str] = ..., node: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., attempt: _Optional[int] = ..., session: _Optional[int] = ..., is_result_gone: _Optional[bool] = ..., due_ms: _Optional[int] = ..., when_due: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ..., traceback: _Optional[str] = ...) -> None: ...
+    description: TaskDescription
+    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., result: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., error: _Optional[str] = ..., node: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., attempt: _Optional[int] = ..., session: _Optional[int] = ..., is_result_gone: _Optional[bool] = ..., due_ms: _Optional[int] = ..., when_due: _Optional[str] = ..., error_classes: _Optional[_Iterable[str]] = ..., traceback: _Optional[str] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ...) -> None: ...
 
 class StatusResponse(_message.Message):
     __slots__ = ("tasks",)
@@ -723,6 +751,18 @@ class FreeUniqueResponse(_message.Message):
     key: int
     def __init__(self, key: _Optional[int] = ...) -> None: ...
 
+class FindUniqueRequest(_message.Message):
+    __slots__ = ("value",)
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    value: str
+    def __init__(self, value: _Optional[str] = ...) -> None: ...
+
+class FindUniqueResponse(_message.Message):
+    __slots__ = ("key",)
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    def __init__(self, key: _Optional[int] = ...) -> None: ...
+
 class LabelsRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
@@ -758,8 +798,12 @@ class LabelsResponse(_message.Message):
     def __init__(self, labels: _Optional[_Iterable[_Union[LabelView, _Mapping]]] = ...) -> None: ...
 
 class LimitsRequest(_message.Message):
-    __slots__ = ()
-    def __init__(self) -> None: ...
+    __slots__ = ("with_tenants", "tenant")
+    WITH_TENANTS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    with_tenants: bool
+    tenant: str
+    def __init__(self, with_tenants: _Optional[bool] = ..., tenant: _Optional[str] = ...) -> None: ...
 
 class ChangeView(_message.Message):
     __slots__ = ("number", "at_ms", "who", "verb", "subject", "value", "until_ms")
@@ -794,20 +838,32 @@ class LimitsResponse(_message.Message):
     def __init__(self, numbers: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., paused: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., purged: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., history: _Optional[_Iterable[_Union[ChangeView, _Mapping]]] = ..., named: _Optional[_Iterable[_Union[NamedLimitView, _Mapping]]] = ...) -> None: ...
 
 class NamedLimitView(_message.Message):
-    __slots__ = ("subject", "value", "description", "handlers", "used", "scope")
+    __slots__ = ("subject", "value", "description", "handlers", "used", "scope", "tenants")
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
     USED_FIELD_NUMBER: _ClassVar[int]
     SCOPE_FIELD_NUMBER: _ClassVar[int]
+    TENANTS_FIELD_NUMBER: _ClassVar[int]
     subject: str
     value: int
     description: str
     handlers: _containers.RepeatedScalarFieldContainer[str]
     used: int
     scope: str
-    def __init__(self, subject: _Optional[str] = ..., value: _Optional[int] = ..., description: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., used: _Optional[int] = ..., scope: _Optional[str] = ...) -> None: ...
+    tenants: _containers.RepeatedCompositeFieldContainer[TenantUseView]
+    def __init__(self, subject: _Optional[str] = ..., value: _Optional[int] = ..., description: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., used: _Optional[int] = ..., scope: _Optional[str] = ..., tenants: _Optional[_Iterable[_Union[TenantUseView, _Mapping]]] = ...) -> None: ...
+
+class TenantUseView(_message.Message):
+    __slots__ = ("tenant", "value", "used")
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    VALUE_FIELD_NUMBER: _ClassVar[int]
+    USED_FIELD_NUMBER: _ClassVar[int]
+    tenant: str
+    value: int
+    used: int
+    def __init__(self, tenant: _Optional[str] = ..., value: _Optional[int] = ..., used: _Optional[int] = ...) -> None: ...
 
 class ChangeLimitRequest(_message.Message):
     __slots__ = ("verb", "subject", "value", "who")
@@ -854,20 +910,22 @@ class OutputResponse(_message.Message):
     def __init__(self, output: _Optional[_Union[OutputView, _Mapping]] = ...) -> None: ...
 
 class DeadFilter(_message.Message):
-    __slots__ = ("keys", "places", "handler", "since_ms", "error", "outcome")
+    __slots__ = ("keys", "places", "handler", "since_ms", "error", "outcome", "tenant")
     KEYS_FIELD_NUMBER: _ClassVar[int]
     PLACES_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedScalarFieldContainer[int]
     places: _containers.RepeatedScalarFieldContainer[str]
     handler: str
     since_ms: int
     error: str
     outcome: str
-    def __init__(self, keys: _Optional[_Iterable[int]] = ..., places: _Optional[_Iterable[str]] = ..., handler: _Optional[str] = ..., since_ms: _Optional[int] = ..., error: _Optional[str] = ..., outcome: _Optional[str] = ...) -> None: ...
+    tenant: str
+    def __init__(self, keys: _Optional[_Iterable[int]] = ..., places: _Optional[_Iterable[str]] = ..., handler: _Optional[str] = ..., since_ms: _Optional[int] = ..., error: _Optional[str] = ..., outcome: _Optional[str] = ..., tenant: _Optional[str] = ...) -> None: ...
 
 class DeadRequest(_message.Message):
     __slots__ = ("filter", "cursor", "limit", "with_arguments", "newest")
@@ -896,7 +954,7 @@ class AttemptView(_message.Message):
     def __init__(self, attempt: _Optional[int] = ..., at_ms: _Optional[int] = ..., node: _Optional[str] = ..., error: _Optional[str] = ...) -> None: ...
 
 class DeadTask(_message.Message):
-    __slots__ = ("key", "place", "handler", "kind", "submitted_ms", "died_ms", "error", "retry_of", "attempts", "arguments", "zones", "settled", "outcome", "retried_as")
+    __slots__ = ("key", "place", "handler", "kind", "submitted_ms", "died_ms", "error", "retry_of", "attempts", "arguments", "zones", "settled", "outcome", "retried_as", "description")
     KEY_FIELD_NUMBER: _ClassVar[int]
     PLACE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -911,6 +969,7 @@ class DeadTask(_message.Message):
     SETTLED_FIELD_NUMBER: _ClassVar[int]
     OUTCOME_FIELD_NUMBER: _ClassVar[int]
     RETRIED_AS_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     key: int
     place: str
     handler: str
@@ -925,7 +984,8 @@ class DeadTask(_message.Message):
     settled: str
     outcome: str
     retried_as: int
-    def __init__(self, key: _Optional[int] = ..., place: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., died_ms: _Optional[int] = ..., error: _Optional[str] = ..., retry_of: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., settled: _Optional[str] = ..., outcome: _Optional[str] = ..., retried_as: _Optional[int] = ...) -> None: ...
+    description: TaskDescription
+    def __init__(self, key: _Optional[int] = ..., place: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., died_ms: _Optional[int] = ..., error: _Optional[str] = ..., retry_of: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., settled: _Optional[str] = ..., outcome: _Optional[str] = ..., retried_as: _Optional[int] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ...) -> None: ...
 
 class DeadResponse(_message.Message):
     __slots__ = ("tasks", "cursor", "looked", "total", "omitted")
@@ -978,6 +1038,24 @@ class SettleDeadResponse(_message.Message):
     looked: int
     total: int
     def __init__(self, tasks: _Optional[_Iterable[_Union[SettledView, _Mapping]]] = ..., cursor: _Optional[str] = ..., looked: _Optional[int] = ..., total: _Optional[int] = ...) -> None: ...
+
+class RetryDeadRequest(_message.Message):
+    __slots__ = ("key", "new_key", "arguments", "zones", "who")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    ZONES_FIELD_NUMBER: _ClassVar[int]
+    WHO_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    new_key: int
+    arguments: bytes
+    zones: bytes
+    who: str
+    def __init__(self, key: _Optional[int] = ..., new_key: _Optional[int] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., who: _Optional[str] = ...) -> None: ...
+
+class RetryDeadResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class DelayedRequest(_message.Message):
     __slots__ = ("handler", "limit")
@@ -1128,7 +1206,7 @@ class OvertakenResponse(_message.Message):
     def __init__(self, overtaken: _Optional[_Iterable[_Union[OvertakenView, _Mapping]]] = ..., total: _Optional[int] = ...) -> None: ...
 
 class TaskFilter(_message.Message):
-    __slots__ = ("keys", "handler", "state", "node", "since_ms", "until_ms", "error")
+    __slots__ = ("keys", "handler", "state", "node", "since_ms", "until_ms", "error", "tenant")
     KEYS_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
@@ -1136,6 +1214,7 @@ class TaskFilter(_message.Message):
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
     keys: _containers.RepeatedScalarFieldContainer[int]
     handler: str
     state: str
@@ -1143,7 +1222,8 @@ class TaskFilter(_message.Message):
     since_ms: int
     until_ms: int
     error: str
-    def __init__(self, keys: _Optional[_Iterable[int]] = ..., handler: _Optional[str] = ..., state: _Optional[str] = ..., node: _Optional[str] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    tenant: str
+    def __init__(self, keys: _Optional[_Iterable[int]] = ..., handler: _Optional[str] = ..., state: _Optional[str] = ..., node: _Optional[str] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ..., error: _Optional[str] = ..., tenant: _Optional[str] = ...) -> None: ...
 
 class HistoryRequest(_message.Message):
     __slots__ = ("filter", "cursor", "limit")
@@ -1156,7 +1236,7 @@ class HistoryRequest(_message.Message):
     def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., cursor: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class RunView(_message.Message):
-    __slots__ = ("key", "handler", "kind", "state", "attempt", "node", "submitted_ms", "ended_ms", "run_s", "error", "again_ms")
+    __slots__ = ("key", "handler", "kind", "state", "attempt", "node", "submitted_ms", "ended_ms", "run_s", "error", "again_ms", "tenant")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -1168,6 +1248,7 @@ class RunView(_message.Message):
     RUN_S_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     AGAIN_MS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     kind: str
@@ -1179,7 +1260,8 @@ class RunView(_message.Message):
     run_s: float
     error: str
     again_ms: int
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., state: _Optional[str] = ..., attempt: _Optional[int] = ..., node: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., run_s: _Optional[float] = ..., error: _Optional[str] = ..., again_ms: _Optional[int] = ...) -> None: ...
+    tenant: str
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., state: _Optional[str] = ..., attempt: _Optional[int] = ..., node: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., run_s: _Optional[float] = ..., error: _Optional[str] = ..., again_ms: _Optional[int] = ..., tenant: _Optional[str] = ...) -> None: ...
 
 class HistoryResponse(_message.Message):
     __slots__ = ("runs", "cursor", "looked", "total", "back_to_ms", "left_out", "is_kept")
@@ -1216,7 +1298,7 @@ class WhyView(_message.Message):
     def __init__(self, code: _Optional[str] = ..., sentence: _Optional[str] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("key", "state", "handler", "submitted_ms", "whys", "runs", "ask", "error", "traceback", "arguments", "zones")
+    __slots__ = ("key", "state", "handler", "submitted_ms", "whys", "runs", "ask", "error", "traceback", "arguments", "zones", "description")
     KEY_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1228,6 +1310,7 @@ class ExplainResponse(_message.Message):
     TRACEBACK_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     ZONES_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     key: int
     state: str
     handler: str
@@ -1239,7 +1322,8 @@ class ExplainResponse(_message.Message):
     traceback: str
     arguments: bytes
     zones: bytes
-    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., whys: _Optional[_Iterable[_Union[WhyView, _Mapping]]] = ..., runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., ask: _Optional[str] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ...) -> None: ...
+    description: TaskDescription
+    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., whys: _Optional[_Iterable[_Union[WhyView, _Mapping]]] = ..., runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., ask: _Optional[str] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ...) -> None: ...
 
 class Schedule(_message.Message):
     __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "expires_ms")
@@ -1440,7 +1524,7 @@ class UnfinishedRequest(_message.Message):
     def __init__(self, state: _Optional[str] = ..., handler: _Optional[str] = ..., tenant: _Optional[str] = ..., with_arguments: _Optional[bool] = ..., cursor: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class UnfinishedView(_message.Message):
-    __slots__ = ("key", "state", "handler", "kind", "priority", "submitted_ms", "due_ms", "started_ms", "node", "failed_attempts", "error", "arguments", "zones", "metadata")
+    __slots__ = ("key", "state", "handler", "kind", "priority", "submitted_ms", "due_ms", "started_ms", "node", "failed_attempts", "error", "arguments", "zones", "metadata", "description")
     KEY_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1455,6 +1539,7 @@ class UnfinishedView(_message.Message):
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
     ZONES_FIELD_NUMBER: _ClassVar[int]
     METADATA_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     key: int
     state: str
     handler: str
@@ -1469,7 +1554,8 @@ class UnfinishedView(_message.Message):
     arguments: bytes
     zones: bytes
     metadata: bytes
-    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., node: _Optional[str] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ...) -> None: ...
+    description: TaskDescription
+    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., started_ms: _Optional[int] = ..., node: _Optional[str] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., metadata: _Optional[bytes] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ...) -> None: ...
 
 class UnfinishedResponse(_message.Message):
     __slots__ = ("tasks", "cursor", "is_complete")

@@ -205,6 +205,36 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.RunNowRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.RunNowResponse.FromString,
                 _registered_method=True)
+        self.FindUnique = channel.unary_unary(
+                '/quorate.v1.Quorate/FindUnique',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueResponse.FromString,
+                _registered_method=True)
+        self.RetryDead = channel.unary_unary(
+                '/quorate.v1.Quorate/RetryDead',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadResponse.FromString,
+                _registered_method=True)
+        self.DeadOfTenant = channel.unary_unary(
+                '/quorate.v1.Quorate/DeadOfTenant',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.DeadRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.DeadResponse.FromString,
+                _registered_method=True)
+        self.SettleDeadOfTenant = channel.unary_unary(
+                '/quorate.v1.Quorate/SettleDeadOfTenant',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.SettleDeadRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.SettleDeadResponse.FromString,
+                _registered_method=True)
+        self.HistoryOfTenant = channel.unary_unary(
+                '/quorate.v1.Quorate/HistoryOfTenant',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.HistoryRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.HistoryResponse.FromString,
+                _registered_method=True)
+        self.LimitsOfTenant = channel.unary_unary(
+                '/quorate.v1.Quorate/LimitsOfTenant',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.LimitsRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.FromString,
+                _registered_method=True)
 
 
 class QuorateServicer:
@@ -438,6 +468,43 @@ class QuorateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindUnique(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RetryDead(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeadOfTenant(self, request, context):
+        """Use these names for a request that has a `tenant`. A node before 0.5 would ignore that field, but refuses them.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SettleDeadOfTenant(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def HistoryOfTenant(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def LimitsOfTenant(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_QuorateServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -630,6 +697,36 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.RunNow,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.RunNowRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.RunNowResponse.SerializeToString,
+            ),
+            'FindUnique': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindUnique,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueResponse.SerializeToString,
+            ),
+            'RetryDead': grpc.unary_unary_rpc_method_handler(
+                    servicer.RetryDead,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadResponse.SerializeToString,
+            ),
+            'DeadOfTenant': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeadOfTenant,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.DeadRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.DeadResponse.SerializeToString,
+            ),
+            'SettleDeadOfTenant': grpc.unary_unary_rpc_method_handler(
+                    servicer.SettleDeadOfTenant,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.SettleDeadRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.SettleDeadResponse.SerializeToString,
+            ),
+            'HistoryOfTenant': grpc.unary_unary_rpc_method_handler(
+                    servicer.HistoryOfTenant,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.HistoryRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.HistoryResponse.SerializeToString,
+            ),
+            'LimitsOfTenant': grpc.unary_unary_rpc_method_handler(
+                    servicer.LimitsOfTenant,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.LimitsRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -1658,6 +1755,168 @@ class Quorate:
             '/quorate.v1.Quorate/RunNow',
             cluster_dot_rpc_dot_quorate__pb2.RunNowRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.RunNowResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindUnique(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/FindUnique',
+            cluster_dot_rpc_dot_quorate__pb2.FindUniqueRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.FindUniqueResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RetryDead(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/RetryDead',
+            cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.RetryDeadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeadOfTenant(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/DeadOfTenant',
+            cluster_dot_rpc_dot_quorate__pb2.DeadRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.DeadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SettleDeadOfTenant(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/SettleDeadOfTenant',
+            cluster_dot_rpc_dot_quorate__pb2.SettleDeadRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.SettleDeadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def HistoryOfTenant(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/HistoryOfTenant',
+            cluster_dot_rpc_dot_quorate__pb2.HistoryRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.HistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LimitsOfTenant(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/LimitsOfTenant',
+            cluster_dot_rpc_dot_quorate__pb2.LimitsRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.LimitsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,31 +1,24 @@
 """Converts tasks, submit answers and statuses to and from protobuf messages.
 
-The conversions name the fields explicitly, which is faster than protobuf reflection.
+The frequent conversions name the fields explicitly, which is faster than the reflection of `mirror.py`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from operator import attrgetter
 from typing import Any
 
 from quorate.cluster.rpc import quorate_pb2 as pb
+from quorate.cluster.rpc.mirror import fill, read
 from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE
 from quorate.cluster.values.refusals import DEBOUNCING_NEEDS_UPGRADE
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix
-from quorate.cluster.values.task import (
-    TASK_OPTIONS,
-    Cancellation,
-    CancelState,
-    NewTask,
-    ProgressView,
-    Submitted,
-    TaskState,
-    TaskStatus,
-)
+from quorate.cluster.values.task import TASK_OPTIONS, Cancellation, NewTask, Submitted, TaskState, TaskStatus
 from quorate.executor.internal_api import MARKER, join_zones, split_zones
 
-MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; a single payload is limited to 900 kB by the executor
+MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; equal to the limit in the gRPC options
 # The trailer that marks RESOURCE_EXHAUSTED as backpressure. Without it, the code means that a message was too large.
 RETRY_AFTER = "retry-after-s"
 KEYS_MAX = 8192  # task IDs per Reserve call; a fast client uses this many in a few seconds
@@ -40,6 +33,7 @@ _NAMES = tuple(one.name for one in TASK_OPTIONS)
 _DEFAULTS: tuple[Any, ...] = tuple(one.default for one in TASK_OPTIONS)
 _UNSET_VALUES = tuple(getattr(pb.NewTask(), name) for name in _NAMES)
 _options = attrgetter(*_NAMES)
+_DONE = TaskState.DONE.value
 
 
 def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.SubmitRequest:
@@ -134,61 +128,29 @@ def submitted_from_message(message: pb.Submitted) -> Submitted:
 
 
 def status_to_message(value: TaskStatus) -> pb.TaskStatus:
-    report = value.progress
-    progress = None if report is None else pb.Progress(done=report.done, total=report.total, note=report.note)
-    result, zones = (None, b"") if value.result is None else split_zones(value.result)
-    return pb.TaskStatus(
-        key=value.key,
-        state=value.state.value,
-        result=result,
-        zones=zones,
-        error=value.error,
-        node=value.node,
-        progress=progress,
-        attempt=value.attempt,
-        session=value.session,
-        is_result_gone=value.is_result_gone,
-        due_ms=value.due_ms,
-        when_due=value.when_due,
-        error_classes=value.error_classes,
-        traceback=value.traceback,
-    )
+    if value.state is TaskState.DONE and value.description is None:
+        result, zones = (None, b"") if value.result is None else split_zones(value.result)
+        return pb.TaskStatus(
+            key=value.key, state=_DONE, result=result, zones=zones, is_result_gone=value.is_result_gone
+        )
+    return fill(pb.TaskStatus(), value)
 
 
 def status_from_message(message: pb.TaskStatus) -> TaskStatus:
-    return TaskStatus(
-        key=message.key,
-        state=TaskState(message.state),
-        result=join_zones(message.result, message.zones) if message.HasField("result") else None,
-        error=message.error if message.HasField("error") else None,
-        node=message.node if message.HasField("node") else None,
-        progress=_progress(message.progress) if message.HasField("progress") else None,
-        attempt=message.attempt,
-        session=message.session,
-        is_result_gone=message.is_result_gone,
-        due_ms=message.due_ms,
-        when_due=message.when_due,
-        error_classes=tuple(message.error_classes),
-        traceback=message.traceback,
-    )
+    """Return the status in a message. Nodes send a dead task's traceback in `error`, where older clients expect it."""
+    if message.state == _DONE and not message.HasField("description"):
+        result = join_zones(message.result, message.zones) if message.HasField("result") else None
+        return TaskStatus(key=message.key, state=TaskState.DONE, result=result, is_result_gone=message.is_result_gone)
+    status = read(TaskStatus, message)
+    if status.state is not TaskState.DEAD or status.error is None:
+        return status
+    error, _, traceback = status.error.partition("\n")
+    return replace(status, error=error, traceback=traceback)
 
 
 def cancellation_to_message(value: Cancellation) -> pb.Cancellation:
-    return pb.Cancellation(
-        key=value.key, state=value.state.value, node=value.node, attempt=value.attempt, why=value.why
-    )
+    return fill(pb.Cancellation(), value)
 
 
 def cancellation_from_message(message: pb.Cancellation) -> Cancellation:
-    return Cancellation(
-        key=message.key,
-        state=CancelState(message.state),
-        node=message.node if message.HasField("node") else None,
-        attempt=message.attempt,
-        why=message.why,
-    )
-
-
-def _progress(message: pb.Progress) -> ProgressView:
-    total = message.total if message.HasField("total") else None
-    return ProgressView(done=message.done, total=total, note=message.note)
+    return read(Cancellation, message)

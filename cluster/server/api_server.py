@@ -7,7 +7,7 @@ from collections.abc import Callable
 import grpc
 
 from quorate.cluster.node.api.node_api import NodeApi
-from quorate.cluster.rpc import quorate_pb2_grpc, wire
+from quorate.cluster.rpc import quorate_pb2_grpc
 from quorate.cluster.server.call_threads import CallThreads
 from quorate.cluster.server.deferred_waits import DeferredWaits, WhenFinished
 from quorate.cluster.server.guard import Guard
@@ -15,16 +15,9 @@ from quorate.cluster.server.health import health_service
 from quorate.cluster.server.servicer import Servicer
 from quorate.cluster.server.submit_server import SubmitServer
 from quorate.cluster.values.errors import SettingsError
-from quorate.executor.internal_api import SERVER_KEEPALIVE
+from quorate.executor.internal_api import SERVER_OPTIONS
 
 THREADS = 32
-
-OPTIONS = [
-    ("grpc.so_reuseport", 0),  # two nodes on one port must fail, not share it
-    ("grpc.max_receive_message_length", wire.MESSAGE_BYTES_MAX),
-    ("grpc.max_send_message_length", wire.MESSAGE_BYTES_MAX),
-    *SERVER_KEEPALIVE,
-]
 
 
 class ApiServer:
@@ -58,7 +51,7 @@ class ApiServer:
         if when_finished is not None:
             interceptors.append(DeferredWaits(self._servicer, when_finished, self._threads))
         # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
-        self._server = grpc.server(self._threads, options=OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
+        self._server = grpc.server(self._threads, options=SERVER_OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
         self._server.add_generic_rpc_handlers((health_service(is_ready),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sized
+import time
+from collections.abc import Callable, Sized
 from typing import Any, NoReturn, Protocol, TypeVar
 
 import grpc
 
-from quorate.cluster.rpc import wire
-from quorate.cluster.values.configuration.addresses import parse_addresses
-from quorate.cluster.values.errors import Exhausted, Refused, SettingsError, Unavailable
+from quorate.cluster.rpc import operator_calls, wire
+from quorate.cluster.values.errors import Exhausted, Refused, Unavailable
 from quorate.consensus import ConsensusError, InvalidArgument
 
 CALL_S = 10.0  # the time allowed for a call whose caller gives no deadline
@@ -43,48 +43,7 @@ def left_s(context: CallContext) -> float:
 
 def check_count(items: Sized, context: CallContext) -> None:
     """Abort the call unless it has 1 to `wire.TASKS_MAX` items."""
-    if not 1 <= len(items) <= wire.TASKS_MAX:
-        refuse(context, f"{len(items)} tasks in one call: send 1 to {wire.TASKS_MAX}")
-
-
-def _check_dead_filter(request: Any, context: CallContext) -> None:
-    """Check how many dead-letter records are selected by task key or by place (partition and offset), if any."""
-    dead_filter = request.filter
-    if dead_filter.keys or dead_filter.places:
-        check_count([*dead_filter.keys, *dead_filter.places], context)
-
-
-def _check_member(request: Any, context: CallContext) -> None:
-    try:
-        parse_addresses(request.node)
-    except SettingsError:
-        refuse(
-            context,
-            f"{request.node[:100]!r} is not a valid member address: expected the host:port of the node's --listen",
-        )
-
-
-def _check_optional_keys(request: Any, context: CallContext) -> None:
-    """Check the number of keys. An empty list is allowed and selects all tasks."""
-    if request.keys:
-        check_count(request.keys, context)
-
-
-def _check_keys(request: Any, context: CallContext) -> None:
-    check_count(request.keys, context)
-
-
-# The validation of each administrative request that needs one, by the name of its gRPC method.
-CHECKS: Mapping[str, Callable[[Any, CallContext], None]] = {
-    "AddMember": _check_member,
-    "RemoveMember": _check_member,
-    "SessionEnded": _check_member,
-    "Dead": _check_dead_filter,
-    "SettleDead": _check_dead_filter,
-    "Doubts": _check_optional_keys,
-    "ResolveDoubts": _check_keys,
-    "RunNow": _check_keys,
-}
+    answer(context, lambda: operator_calls.check_count(items))
 
 
 def refuse(context: CallContext, message: str) -> NoReturn:
@@ -114,3 +73,26 @@ def answer(context: CallContext, work: Callable[[], Answer]) -> Answer:
         code, message = grpc.StatusCode.INTERNAL, f"the node failed: {type(error).__name__}: {error}"
     context.abort(code, message)
     raise AssertionError("abort raises")  # unreachable
+
+
+class Aborted(Exception):
+    """The servicer has aborted a `DirectCall`."""
+
+
+class DirectCall:
+    """The `CallContext` of a call that does not arrive over gRPC. It records the status with which the call is aborted."""
+
+    def __init__(self, timeout_s: float) -> None:
+        self._deadline = time.monotonic() + timeout_s
+        self.code, self.details = grpc.StatusCode.UNKNOWN, ""
+        self.retry_after_s: float | None = None
+
+    def time_remaining(self) -> float:
+        return max(0.0, self._deadline - time.monotonic())
+
+    def set_trailing_metadata(self, trailing_metadata: Any, /) -> None:
+        self.retry_after_s = float(dict(trailing_metadata)[wire.RETRY_AFTER])  # the only trailer
+
+    def abort(self, code: grpc.StatusCode, details: str) -> NoReturn:
+        self.code, self.details = code, details
+        raise Aborted

@@ -10,8 +10,9 @@ from typing import Any
 
 import grpc
 
+from quorate.cluster.rpc.operator_calls import needed_role
 from quorate.cluster.server.renewed_context import ReloadingTlsContext
-from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_of, needed_role, read_callers
+from quorate.cluster.values.configuration.api_roles import Caller, Role, caller_of, read_callers
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles

@@ -9,7 +9,7 @@ and the client calls again, so a client that disappears leaves no state on the n
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import cache
+from functools import cache, partial
 from inspect import signature
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +20,7 @@ from quorate.cluster.rpc import quorate_pb2_grpc, wire
 from quorate.cluster.rpc.key_runs import decode_runs, encode_ascending
 from quorate.cluster.rpc.mirror import fill
 from quorate.cluster.rpc.operator_calls import CALLS, OperatorCall, answer_of, arguments_of
-from quorate.cluster.server.call_errors import CHECKS, CallContext, answer, check_count, left_s, refuse
+from quorate.cluster.server.call_errors import CallContext, answer, check_count, left_s, refuse
 from quorate.cluster.values.errors import Exhausted, Unavailable
 from quorate.cluster.values.task import Submitted
 
@@ -68,6 +68,8 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         statuses = answer(
             context, lambda: self._api.status(keys, with_result=request.with_result, timeout_s=left_s(context))
         )
+        if request.with_description:
+            statuses = answer(context, partial(self._api.describe, statuses, timeout_s=left_s(context) / 2))
         return pb.StatusResponse(tasks=[wire.status_to_message(status) for status in statuses])
 
     def Wait(self, request: pb.WaitRequest, context: grpc.ServicerContext) -> pb.WaitResponse:
@@ -121,27 +123,23 @@ def _has_deadline(function: Callable[..., Any]) -> bool:
     return "timeout_s" in signature(function).parameters
 
 
-def _operator_method(name: str, call: OperatorCall) -> Callable[..., Any]:
+def _operator_method(call: OperatorCall) -> Callable[..., Any]:
     """Return the servicer method for one operator call."""
-    check = CHECKS.get(name)
 
     def serve(self: Servicer, request: Any, context: grpc.ServicerContext) -> Any:
-        if check is not None:
-            check(request, context)
+        answer(context, lambda: call.check(request))
         if call.is_change:
             answer(context, lambda: self.before_change(context))
         arguments = arguments_of(request)
         if _has_deadline(getattr(type(self._api), call.function)):
             arguments["timeout_s"] = left_s(context)
-        function = getattr(self._api, call.function)
-        result = answer(context, lambda: function(**arguments))
-        return answer_of(call, result)  # the response message
+        return answer_of(call, answer(context, lambda: getattr(self._api, call.function)(**arguments)))
 
     return serve
 
 
 for _name, _call in CALLS.items():
-    setattr(Servicer, _name, _operator_method(_name, _call))
+    setattr(Servicer, _name, _operator_method(_call))
 
 
 def _raise_if_all_exhausted(answers: list[Submitted]) -> list[Submitted]:

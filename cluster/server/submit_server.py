@@ -16,14 +16,13 @@ import socket
 import threading
 import time
 from collections.abc import Callable
-from typing import Any, NoReturn
 
 import grpc
 from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.submit_frames import IDLE_S, OK, PROOF_BYTES, TOKEN_BYTES_MAX, Frame, FrameReader
-from quorate.cluster.server.call_errors import CallContext
+from quorate.cluster.server.call_errors import Aborted, CallContext, DirectCall
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.errors import SettingsError
 
@@ -140,39 +139,15 @@ class SubmitServer:
         """Answer requests until the client disconnects or the server stops."""
         reader = FrameReader()
         while (frame := _receive(link, reader)) is not None and self._listener is not None:
-            call = _Call(timeout_s=frame.after_ms / 1000)  # in a request, this field is the timeout
+            call = DirectCall(timeout_s=frame.after_ms / 1000)  # in a request, this field is the timeout
             try:
                 request = pb.SubmitRequest.FromString(frame.message)
                 answer = Frame(OK, 0, self._submit(request, call).SerializeToString())
             except DecodeError as error:
                 answer = _refused(grpc.StatusCode.INVALID_ARGUMENT, f"malformed submit request: {error}")
-            except _Aborted:
-                answer = _refused(call.code, call.details, call.retry_after_s)
+            except Aborted:
+                answer = _refused(call.code, call.details, call.retry_after_s or 0.0)
             link.sendall(answer.encode())
-
-
-class _Aborted(Exception):
-    """Raised by `_Call.abort`, which leaves the status code and the details in the call."""
-
-
-class _Call:
-    """The `CallContext` of one request on the submit port."""
-
-    def __init__(self, timeout_s: float) -> None:
-        self._deadline = time.monotonic() + timeout_s
-        self.code, self.details, self.retry_after_s = grpc.StatusCode.UNKNOWN, "", 0.0
-
-    def time_remaining(self) -> float:
-        return max(0.0, self._deadline - time.monotonic())
-
-    def set_trailing_metadata(self, trailing_metadata: Any, /) -> None:
-        # The only trailer that a submit sets is the retry delay of backpressure.
-        ((_, retry_after_s),) = trailing_metadata
-        self.retry_after_s = float(retry_after_s)
-
-    def abort(self, code: grpc.StatusCode, details: str) -> NoReturn:
-        self.code, self.details = code, details
-        raise _Aborted
 
 
 def _refused(code: grpc.StatusCode, details: str, retry_after_s: float = 0.0) -> Frame:

@@ -9,17 +9,18 @@ The ledger is not replicated. Parameters that only a real node needs, such as `t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from quorate.cluster.node.dependencies.reports import awaited_by
+from quorate.cluster.node.descriptions import describe, describe_finished
 from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
 from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
-from quorate.cluster.node.task_status.explanation import TaskFacts, explain
-from quorate.cluster.node.task_status.last_failure import with_last_failure
+from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
+from quorate.cluster.node.task_status.unique_lookup import key_of_unique
 from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules
@@ -36,6 +37,7 @@ from quorate.cluster.values.task import (
     NewTask,
     Submitted,
     TaskCounts,
+    TaskDescription,
     TaskState,
     TaskStatus,
 )
@@ -53,7 +55,13 @@ from quorate.cluster.values.views import (
 )
 from quorate.consensus import CommandRefused, SingleLedger
 from quorate.executor import Handler, decode_arguments
-from quorate.executor.internal_api import unpack_keys
+from quorate.executor.internal_api import join_zones, unpack_keys
+
+LIMIT_PAUSED = WhyView(code="named-limit", sentence="the task is waiting for a named limit that is paused")
+ONLY_RECORDED = WhyView(
+    code="recorded",
+    sentence="the task is queued, because this in-memory cluster only records tasks; call `run_all()` to run it",
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +112,7 @@ class MemoryCluster(MemoryQueues):
             self._ledger, orders.bursts, self._pauses, handlers, now_ms=now_ms, on_dead=self._dead.append
         )
         self.recurring = MemorySchedules(
-            self._ledger, table, now_ms=now_ms, validate=self.tasks.validate, submit=self._submit
+            self._ledger, table, now_ms=now_ms, validate=self.tasks.known.check, submit=self._submit
         )
         self._submitted: dict[int, SubmittedTask] = {}
 
@@ -131,6 +139,20 @@ class MemoryCluster(MemoryQueues):
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         return [self.tasks.status(key, with_result=with_result) for key in keys]
+
+    def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
+        return [replace(one, description=self._description(one)) for one in statuses]
+
+    def _description(self, status: TaskStatus) -> TaskDescription | None:
+        if (task := self.tasks.unfinished.get(status.key)) is not None:
+            return describe(decode_envelope(task.value), task.priority)
+        if status.state is TaskState.DEAD:
+            return self._dead.page(DeadFilter(keys=(status.key,)), with_arguments=False).tasks[0].description
+        runs = self.history(TaskFilter(keys=(status.key,)), cursor="", limit=1, timeout_s=0).runs
+        return describe_finished(runs[0]) if runs else None
+
+    def find_unique(self, value: str, *, timeout_s: float) -> int:
+        return key_of_unique(self._ledger, value, self._now_ms())
 
     def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         return self.tasks.count(keys)
@@ -180,6 +202,9 @@ class MemoryCluster(MemoryQueues):
         """Retry or discard (`verb`) the chosen tasks in the dead-letter queue."""
         return self._dead.settle(verb, chosen, who=who, tasks=self.tasks)
 
+    def retry_dead(self, key: int, new_key: int, arguments: bytes, *, zones: bytes, who: str, timeout_s: float) -> None:
+        self._dead.retry_corrected(key, new_key, join_zones(arguments, zones), who=who, tasks=self.tasks)
+
     def history(self, chosen: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Search the history, which is encoded as one Kafka record at offset 0. A cursor is "OFFSET:RUNS_LEFT"."""
         validate_filter(chosen)
@@ -206,27 +231,11 @@ class MemoryCluster(MemoryQueues):
         if awaited is not None:
             unsubmitted = [each for each in awaited.keys if not self.tasks.has(each)]
             awaited = awaited._replace(statuses=list(map(self.tasks.status, awaited.keys)), unsubmitted=unsubmitted)
-        facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs, awaited=awaited)
-        whys = explain(facts, utc_offset_s)
+        facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs, awaited=awaited, envelope=envelope)
+        view = explain_view(replace(facts, description=self._description(status)), utc_offset_s)
         if status.state is TaskState.WAITING and self.tasks.paused_until_ms(key):
-            whys = (WhyView(code="named-limit", sentence="the task is waiting for a named limit that is paused"),)
-        elif status.state is TaskState.WAITING and not awaited:
-            whys = (
-                WhyView(
-                    code="recorded",
-                    sentence="the task is queued, because this in-memory cluster only records tasks; call `run_all()` to run it",
-                ),
-            )
-        submitted = self._submitted.get(key)
-        view = ExplainView(
-            key=key,
-            state=status.state.value,
-            handler="" if submitted is None else submitted.handler,
-            submitted_ms=runs[-1].submitted_ms if runs else 0,
-            whys=whys,
-            runs=runs,
-        )
-        return with_last_failure(view, status, envelope)
+            return replace(view, whys=(LIMIT_PAUSED,))
+        return replace(view, whys=(ONLY_RECORDED,)) if status.state is TaskState.WAITING and not awaited else view
 
     def add_schedule(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
         return self.recurring.add(schedule, is_replacing=is_replacing, who=who)

@@ -9,13 +9,20 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, DeadSearch, FoundDead, retry_of_dead
+from quorate.cluster.node.dead_letters.dead_search import (
+    DeadSearch,
+    FoundDead,
+    corrected,
+    retry_of_dead,
+    validate_request,
+)
 from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
 from quorate.cluster.testing.memory_tasks import MemoryTasks
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
 from quorate.cluster.values.formats.envelope import encode_envelope, encode_key
 from quorate.cluster.values.log.records import StoredRecord
+from quorate.cluster.values.task import Submitted
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import SingleLedger
 
@@ -36,18 +43,24 @@ class MemoryDead:
 
     def settle(self, verb: str, chosen: DeadFilter, *, who: str, tasks: MemoryTasks) -> SettledPage:
         """Retry or discard the chosen dead tasks. Each retry is stored in `tasks` under a new key."""
-        if verb not in tuple(Verb):
-            raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
+        validate_request(chosen, verb)
         looked = len(self._records)
         views = [self._settle(Verb(verb), found, who, tasks) for found in self._find(chosen)]
         return SettledPage(tasks=tuple(views), cursor="", looked=looked, total=looked)
 
-    def _settle(self, verb: Verb, found: FoundDead, who: str, tasks: MemoryTasks) -> SettledView:
-        view, new_key = found.view, 0
+    def retry_corrected(self, key: int, new_key: int, arguments: bytes, *, who: str, tasks: MemoryTasks) -> None:
+        """Retry a dead task as `new_key`, with other arguments. Raises `Refused`."""
+        found, submit = corrected(self._find(DeadFilter(keys=(key,))), key, arguments)
+        if isinstance(refusal := tasks.refusal_or_options(submit), Submitted):
+            raise Refused(refusal.error)
+        self._settle(Verb.RETRY, found, who, tasks, new_key)
+
+    def _settle(self, verb: Verb, found: FoundDead, who: str, tasks: MemoryTasks, new_key: int = 0) -> SettledView:
+        view = found.view
         if view.settled:
-            return SettledView(key=view.key, place=view.place, error=f"already resolved: {view.settled}")
+            return found.already_settled()
         if verb is Verb.RETRY and found.envelope is not None:
-            new_key = self._ledger.reserve(1).start
+            new_key = new_key or self._ledger.reserve(1).start
             self._ledger.bind(f"{DEAD_VALUE}{view.key}", new_key, FOREVER_MS, now_ms=self._now_ms())
             envelope = awaiting_retries(found.envelope, self._ledger, self._settled.__contains__)
             tasks.store(new_key, encode_envelope(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
@@ -59,11 +72,10 @@ class MemoryDead:
         self.append(view.key, encode_settlement(settlement))
         self._settled.add(view.key)
         tasks.wake_dependents(view.key)
-        return SettledView(key=view.key, place=view.place, new_key=new_key)
+        return found.settled_view(new_key)
 
     def _find(self, chosen: DeadFilter) -> list[FoundDead]:
-        if chosen.outcome not in ("", *FINAL_FAILURES):
-            raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+        validate_request(chosen)
         search = DeadSearch(
             query=chosen,
             limit=len(self._records),

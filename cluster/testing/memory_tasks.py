@@ -16,7 +16,7 @@ from __future__ import annotations
 import heapq
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
@@ -36,8 +36,9 @@ from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.limits.limit_pauses import FOREVER_MS, LimitPauses
 from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
+from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.ordering.bursts import BurstTable
-from quorate.cluster.node.permits.needs import needs_of, refuse_cost
+from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.retries.retry_record import (
     HEADROOM_BYTES,
     RetryPlanner,
@@ -45,42 +46,43 @@ from quorate.cluster.node.retries.retry_record import (
     last_traceback,
     setbacks_of,
 )
-from quorate.cluster.node.submitting.call_check import call_refusal, rebuilds_models
-from quorate.cluster.node.task_status.claim_status import claimed_status
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.task_status.claim_status import STATES, claimed_status
 from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed
-from quorate.cluster.values.formats.envelope import DOOMED, decode_envelope, encode_envelope, encode_key, tenant_of
+from quorate.cluster.values.formats.envelope import (
+    DOOMED,
+    decode_envelope,
+    encode_envelope,
+    encode_key,
+    tenant_id_of,
+    tenant_of,
+)
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
-from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
-from quorate.cluster.values.refusals import (
-    encode_new_task,
-    refuse_after,
-    refuse_key,
-    refuse_names,
-    refuse_options,
-    unique_in_use_message,
-    unique_until_ms,
+from quorate.cluster.values.refusals import encode_new_task, unique_in_use_message, unique_until_ms
+from quorate.cluster.values.task import (
+    UNIQUE_VALUE,
+    Cancellation,
+    NewTask,
+    Submitted,
+    TaskCounts,
+    TaskState,
+    TaskStatus,
 )
-from quorate.cluster.values.task import Cancellation, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
 from quorate.cluster.values.timing import times_of
-from quorate.consensus import Outcome, SessionView, SingleLedger, operations
+from quorate.consensus import SessionView, SingleLedger, operations
 from quorate.executor import Guarantee, Handler, HandlerError, Status, Task, encode_value, fault_of
 from quorate.executor import Outcome as RunOutcome
-from quorate.executor.internal_api import CallShape, call_shape, check_name, check_outcome, model_refusal, size_after
+from quorate.executor.internal_api import call_shape, check_name, check_outcome, size_after
 
 NODE = "memory"
 ENCODED_NONE = encode_value(None)
-STATE_BY_OUTCOME = {
-    Outcome.DONE: TaskState.DONE,
-    Outcome.CANCELLED: TaskState.CANCELLED,
-    Outcome.EXPIRED: TaskState.EXPIRED,
-}
 
 
 @dataclass(slots=True, kw_only=True)
@@ -128,6 +130,7 @@ class MemoryTasks:
     ) -> None:
         self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
         self._bursts, self._pauses = MemoryBursts(ledger, bursts, now_ms), pauses
+        self.known = KnownHandlers(handlers, HandlerDirectory, lambda: NO_RULES, tuple, Guarantee.AT_LEAST_ONCE)
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._classifier = RecordClassifier(HandlerTerms(handlers), _NoDeaths(), OperatorRules)
         self.unfinished: dict[int, StoredTask] = {}
@@ -142,46 +145,19 @@ class MemoryTasks:
         self._dead_letters: dict[int, StoreDead] = {}
         self.ended_runs: list[EndedRun] = []  # in the order in which they ended
 
-    def validate(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
-        """Raise `Refused` if such a task could never be accepted."""
-        refused = self._refusal(handler, call, priority)
-        if refused is not None:
-            raise Refused(refused.error or refused.code)
-        guarantee_options(self._handlers[handler], Guarantee.AT_LEAST_ONCE, guarantee)
-
-    def _refusal(
-        self, handler: str, call: CallShape | None, priority: str, unsure: Sequence[str] = ()
-    ) -> Submitted | None:
-        """Return a refusal if the handler or priority is unknown, or the arguments do not fit the handler.
-
-        `unsure` names the keyword arguments that look like misspelled task options. They are refused unless the handler
-        has parameters with those names.
-        """
-        refused = refuse_names(handler, priority, self._handlers.keys())
-        if refused is not None:
-            return refused
-        mismatch = call_refusal(handler, {self._handlers[handler].parameters}, call, unsure)
-        return None if mismatch is None else Submitted(key=0, error=mismatch, code="invalid")
+    def refusal_or_options(self, task: NewTask) -> Submitted | Mapping[str, str]:
+        """Validate a task as a node does. Return the refusal, or the envelope options for its guarantee."""
+        call = call_shape(task.arguments)
+        options = self.known.options_or_refusal(task.handler, call, task.priority, task.guarantee, task.unsure)
+        if isinstance(options, Submitted):
+            return replace(options, key=task.key)
+        return self.known.refuse_task(task, self._now_ms(), self._ledger.high_water(), is_behind=False) or options
 
     def submit(self, task: NewTask) -> Submitted:
         """Validate and queue a task, unless its idempotency key (`unique`) already belongs to another."""
-        now_ms = self._now_ms()
-        refused = self._refusal(task.handler, call_shape(task.arguments), task.priority, task.unsure)
-        if refused is not None:
-            return Submitted(key=task.key, error=refused.error, code=refused.code)
-        if (reason := model_refusal(task.arguments)) and rebuilds_models({self._handlers[task.handler].parameters}):
-            return Submitted(key=task.key, error=reason, code="invalid")
-        try:
-            options = guarantee_options(self._handlers[task.handler], Guarantee.AT_LEAST_ONCE, task.guarantee)
-        except Refused as error:
-            return Submitted(key=task.key, error=str(error), code="invalid")
-        first_unissued_key = self._ledger.high_water()
-        refused = refuse_options(task, now_ms) or refuse_key(task.key, first_unissued_key)
-        refused = refused or refuse_after(task, first_unissued_key)
-        if task.cost != 1 and not refused:
-            refused = refuse_cost(task, [self._handlers[task.handler].limits], NO_RULES)
-        if refused is not None:
-            return refused
+        now_ms, options = self._now_ms(), self.refusal_or_options(task)
+        if isinstance(options, Submitted):
+            return options
         key = task.key or self._ledger.reserve(1).start
         try:
             due_ms, expires_ms = times_of(task, now_ms)
@@ -192,7 +168,7 @@ class MemoryTasks:
             return self._bursts.submit(task, value, partial(self._store_revision, task))
         if task.unique:
             until_ms = unique_until_ms(task, due_ms or now_ms)
-            owner_key = self._ledger.bind(task.unique, key, until_ms, now_ms=now_ms)
+            owner_key = self._ledger.bind(UNIQUE_VALUE + task.unique, key, until_ms, now_ms=now_ms)
             if owner_key != key:
                 return Submitted(key=owner_key, was_bound=True)
         if key not in self.unfinished and self._ledger.outcome(key) is None:  # a repeated submit is the same task
@@ -211,7 +187,7 @@ class MemoryTasks:
 
     def free_unique(self, value: str) -> int:
         """Free an idempotency key and return its task's key. Raises `Refused` if that task has not ended."""
-        key, is_free = self._ledger.unbind(value, now_ms=self._now_ms())
+        key, is_free = self._ledger.unbind(UNIQUE_VALUE + value, now_ms=self._now_ms())
         if not is_free:
             raise Refused(unique_in_use_message(value, key))
         return key
@@ -468,13 +444,14 @@ class MemoryTasks:
                 run_ms=round(1000 * task.run_s),
                 error=error.partition("\n")[0],
                 again_ms=again_ms,
+                tenant=tenant_id_of(envelope.options),
             )
         )
 
     def status(self, key: int, *, with_result: bool = False) -> TaskStatus:
         outcome = self._ledger.outcome(key)
         if outcome is not None:
-            state = STATE_BY_OUTCOME.get(outcome, TaskState.DEAD)
+            state = STATES.get(outcome, TaskState.DEAD)
             if state is TaskState.DEAD:
                 dead_letter = self._dead_letters[key]
                 return TaskStatus(

@@ -20,13 +20,14 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from threading import RLock
-from typing import Any, NoReturn, cast
+from typing import Any, cast
 
 from quorate.cluster.client.submitting.submit_batcher import AsyncSendBatch, SendBatch, answer_of_error
 from quorate.cluster.client.transport import Transport
-from quorate.cluster.rpc.caller_errors import error_of
+from quorate.cluster.rpc.caller_errors import error_of_code
 from quorate.cluster.rpc.key_runs import decode_runs
 from quorate.cluster.rpc.operator_calls import CALLS
+from quorate.cluster.server.call_errors import Aborted, DirectCall
 from quorate.cluster.server.servicer import Servicer
 from quorate.cluster.testing.memory_clock import MemoryClock
 from quorate.cluster.testing.memory_cluster import MemoryCluster, SubmittedTask
@@ -59,34 +60,6 @@ def _arguments_of(task: NewTask) -> tuple[list[Any], dict[str, Any]]:
     with suppress(PayloadError):  # reported when the task runs, as in a real cluster
         types.convert(args, kwargs, typed)
     return args, kwargs
-
-
-class _AbortedCall(Exception):
-    """Imitates the error that gRPC raises for an aborted call."""
-
-    def __init__(self, code: Any, details: str, trailer: Sequence[tuple[str, str]]) -> None:
-        super().__init__(details)
-        # These are methods in gRPC's error.
-        self.code = lambda: code
-        self.details = lambda: details
-        self.trailing_metadata = lambda: trailer
-
-
-class _CallContext:
-    """Imitates the parts of gRPC's server-side call context that the servicer uses."""
-
-    def __init__(self, timeout_s: float) -> None:
-        self._timeout_s = timeout_s
-        self._trailer: Sequence[tuple[str, str]] = ()
-
-    def time_remaining(self) -> float:
-        return self._timeout_s
-
-    def set_trailing_metadata(self, trailer: Sequence[tuple[str, str]]) -> None:
-        self._trailer = trailer
-
-    def abort(self, code: Any, details: str) -> NoReturn:
-        raise _AbortedCall(code, details, self._trailer)
 
 
 class MemoryTransports:
@@ -184,10 +157,11 @@ class MemoryTransports:
                 "dead-letter queue; start a real cluster with `quorate up`"
             )
         with self._lock:
+            call = DirectCall(timeout_s)
             try:
-                answer = getattr(self._servicer, method)(request, _CallContext(timeout_s))
-            except _AbortedCall as aborted:
-                raise error_of(ADDRESS, aborted) from None
+                answer = getattr(self._servicer, method)(request, call)
+            except Aborted:
+                raise error_of_code(ADDRESS, call.code, call.details, call.retry_after_s) from None
             return answer, self.runs.take_due()
 
 

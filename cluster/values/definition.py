@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import fields
-from typing import Any
+from dataclasses import field, fields
+from typing import Any, TypeVar
+
+Value = TypeVar("Value")
 
 
 def about(help: str, **more: Any) -> Mapping[str, Any]:
@@ -14,6 +16,11 @@ def about(help: str, **more: Any) -> Mapping[str, Any]:
     `host:port` addresses. `env` names the environment variable, if it is not derived from the field's name.
     """
     return {"help": help, **more}
+
+
+def option(default: Value, help: str, **rules: Any) -> Value:
+    """Return a dataclass field with this default. See `about` for the other arguments."""
+    return field(default=default, metadata=about(help, **rules))
 
 
 def help_of(kind: type, name: str) -> str:

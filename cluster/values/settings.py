@@ -18,7 +18,7 @@ from typing import Any
 from quorate.cluster.values.configuration.addresses import bound_address
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_table
-from quorate.cluster.values.definition import about
+from quorate.cluster.values.definition import about, option
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor import Guarantee
 from quorate.executor.internal_api import LogForm, UnreadableFile, read_text_file
@@ -43,247 +43,166 @@ class NodeSettings:
     data_dir: Path = field(
         metadata=about("Directory for this node's Raft log and snapshots. Keep it on persistent storage.")
     )
-    kafka: str = field(
-        default="",
-        metadata=about("Comma-separated HOST:PORT addresses of the Kafka bootstrap brokers.", is_address=True),
-    )
-    kafka_config: Path | None = field(
-        default=None,
-        metadata=about(
-            "Kafka client properties file in Java format, for TLS and SASL settings. Or set QUORATE_KAFKA_<PROPERTY>."
-        ),
+    kafka: str = option("", "Comma-separated HOST:PORT addresses of the Kafka bootstrap brokers.", is_address=True)
+    kafka_config: Path | None = option(
+        None, "Kafka client properties file in Java format, for TLS and SASL settings. Or set QUORATE_KAFKA_<PROPERTY>."
     )
     kafka_properties: Mapping[str, str] = field(default_factory=dict, repr=False)  # from the environment and [kafka]
-    handlers: tuple[str, ...] = field(
-        default=(),
-        metadata=about(
-            "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
-        ),
+    handlers: tuple[str, ...] = option(
+        (), "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
     )
-    java: tuple[str, ...] = field(default=(), metadata=about("Comma-separated JAR files with Java handlers."))
-    java_options: tuple[str, ...] = field(
-        default=(), metadata=about("JVM options for the Java handlers, such as --java-options=-Xmx1g.", are_words=True)
+    java: tuple[str, ...] = option((), "Comma-separated JAR files with Java handlers.")
+    java_options: tuple[str, ...] = option(
+        (), "JVM options for the Java handlers, such as --java-options=-Xmx1g.", are_words=True
     )
-    native: tuple[str, ...] = field(
-        default=(), metadata=about("Comma-separated shared libraries (.so) with C handlers.")
+    native: tuple[str, ...] = option((), "Comma-separated shared libraries (.so) with C handlers.")
+    http: tuple[str, ...] = option((), "Comma-separated NAME=URL pairs of HTTP services to use as handlers.")
+    workers_listen: str | None = option(
+        None, "HOST:PORT on which to accept remote workers. Default: no remote workers.", is_address=True
     )
-    http: tuple[str, ...] = field(
-        default=(), metadata=about("Comma-separated NAME=URL pairs of HTTP services to use as handlers.")
+    workers_token_file: Path | None = option(
+        None,
+        "File with the token that authenticates remote workers, as an alternative to client certificates. Or "
+        "set QUORATE_WORKERS_TOKEN.",
     )
-    workers_listen: str | None = field(
-        default=None,
-        metadata=about("HOST:PORT on which to accept remote workers. Default: no remote workers.", is_address=True),
+    peers: tuple[str, ...] = option(
+        (),
+        "Comma-separated --listen addresses of the cluster's voting nodes. Default: a single-node cluster.",
+        is_address=True,
     )
-    workers_token_file: Path | None = field(
-        default=None,
-        metadata=about(
-            "File with the token that authenticates remote workers, as an alternative to client certificates. Or "
-            "set QUORATE_WORKERS_TOKEN."
-        ),
+    api: str = option(
+        "",
+        "HOST:PORT of the gRPC API that clients connect to. Default: the --listen port plus one.",
+        is_address=True,
+        env="QUORATE_NODE_API",
     )
-    peers: tuple[str, ...] = field(
-        default=(),
-        metadata=about(
-            "Comma-separated --listen addresses of the cluster's voting nodes. Default: a single-node cluster.",
-            is_address=True,
-        ),
+    submit_port: int = option(
+        0,
+        "Additional port for faster submits, on the --api host. Clients discover it automatically. 0: any "
+        "free port; -1: disabled.",
+        between=(-1, 65_535),
     )
-    api: str = field(
-        default="",
-        metadata=about(
-            "HOST:PORT of the gRPC API that clients connect to. Default: the --listen port plus one.",
-            is_address=True,
-            env="QUORATE_NODE_API",
-        ),
+    bind: str = option(
+        "",
+        "Local addresses to bind when they differ from the advertised ones: a HOST for all ports (such as "
+        "0.0.0.0), or PORT=HOST:PORT for one mapped port. Separate entries with commas. Default: the "
+        "advertised addresses.",
     )
-    submit_port: int = field(
-        default=0,
-        metadata=about(
-            "Additional port for faster submits, on the --api host. Clients discover it automatically. 0: any "
-            "free port; -1: disabled.",
-            between=(-1, 65_535),
-        ),
+    prefix: str = option("quorate", "Prefix of the Kafka topic names. Must be the same on all nodes.")
+    take_over_topics: str = option(
+        "",
+        "Take over the topics of a stopped cluster and run its tasks. The value is the token from the error message.",
     )
-    bind: str = field(
-        default="",
-        metadata=about(
-            "Local addresses to bind when they differ from the advertised ones: a HOST for all ports (such as "
-            "0.0.0.0), or PORT=HOST:PORT for one mapped port. Separate entries with commas. Default: the "
-            "advertised addresses."
-        ),
+    name: str = option("", "Name of this node in logs, commands and the web UI. Default: derived from --listen.")
+    acks: str = option(
+        "1",
+        "Kafka acknowledgments required before a submit returns: 1 (the partition leader) or all (all "
+        "in-sync replicas). With 1, a broker failure can lose accepted tasks.",
+        one_of=("1", "all"),
     )
-    prefix: str = field(
-        default="quorate", metadata=about("Prefix of the Kafka topic names. Must be the same on all nodes.")
+    workers: int | None = option(
+        None,
+        "Worker processes that may run long tasks concurrently; one more is reserved for short tasks. "
+        "Default: one per CPU core, at least two.",
+        between=(1, 256),
     )
-    take_over_topics: str = field(
-        default="",
-        metadata=about(
-            "Take over the topics of a stopped cluster and run its tasks. The value is the token from the error message."
-        ),
+    worker_memory_mb: int | None = option(
+        None,
+        "Megabytes of memory that each worker process may use, including its subprocesses. A worker that "
+        "exceeds this is killed, and its running tasks use an attempt. Default: no limit.",
+        between=(32, 10_000_000),
     )
-    name: str = field(
-        default="",
-        metadata=about("Name of this node in logs, commands and the web UI. Default: derived from --listen."),
-    )
-    acks: str = field(
-        default="1",
-        metadata=about(
-            "Kafka acknowledgments required before a submit returns: 1 (the partition leader) or all (all "
-            "in-sync replicas). With 1, a broker failure can lose accepted tasks.",
-            one_of=("1", "all"),
-        ),
-    )
-    workers: int | None = field(
-        default=None,
-        metadata=about(
-            "Worker processes that may run long tasks concurrently; one more is reserved for short tasks. "
-            "Default: one per CPU core, at least two.",
-            between=(1, 256),
-        ),
-    )
-    worker_memory_mb: int | None = field(
-        default=None,
-        metadata=about(
-            "Megabytes of memory that each worker process may use, including its subprocesses. A worker that "
-            "exceeds this is killed, and its running tasks use an attempt. Default: no limit.",
-            between=(32, 10_000_000),
-        ),
-    )
-    memory_mb: int | None = field(
-        default=None,
-        metadata=about(
-            "Megabytes of memory that the node, its workers and their programs should use together. The node starts "
-            "fewer tasks as it approaches this. Default: the limit of its control group or machine.",
-            between=(256, 100_000_000),
-        ),
+    memory_mb: int | None = option(
+        None,
+        "Megabytes of memory that the node, its workers and their programs should use together. The node starts "
+        "fewer tasks as it approaches this. Default: the limit of its control group or machine.",
+        between=(256, 100_000_000),
     )
     # The cluster's name. It has no flag, so only a program that creates a `Node` itself can set it.
-    cluster: str = field(default="quorate", metadata={})
-    max_backlog_s: float = field(
-        default=86_400.0,
-        metadata=about(
-            "Backpressure threshold: reject submits of a handler whose own queued work is estimated to take longer than this.",
-            between=(1.0, YEAR_S),
-        ),
+    cluster: str = "quorate"
+    max_backlog_s: float = option(
+        86_400.0,
+        "Backpressure threshold: reject submits of a handler whose own queued work is estimated to take longer than this.",
+        between=(1.0, YEAR_S),
     )
-    cache_mb: int = field(
-        default=256,
-        metadata=about(
-            "Megabytes of memory for the arguments of queued tasks. Beyond that, they are read from Kafka again when needed.",
-            between=(8, 1_000_000),
-        ),
+    cache_mb: int = option(
+        256,
+        "Megabytes of memory for the arguments of queued tasks. Beyond that, they are read from Kafka again when needed.",
+        between=(8, 1_000_000),
     )
-    join: bool = field(
-        default=False,
-        metadata=about(
-            "Join the existing cluster named by --peers as a non-voting node. `quorate member add` makes it a voter."
-        ),
+    join: bool = option(
+        False, "Join the existing cluster named by --peers as a non-voting node. `quorate member add` makes it a voter."
     )
-    replace_after_s: float = field(
-        default=0.0,
-        metadata=about(
-            "Replace a voter with a non-voting node after it has been unreachable this long. 0: never. Must be "
-            "the same on all nodes.",
-            between=(0.0, YEAR_S),
-        ),
+    replace_after_s: float = option(
+        0.0,
+        "Replace a voter with a non-voting node after it has been unreachable this long. 0: never. Must be "
+        "the same on all nodes.",
+        between=(0.0, YEAR_S),
     )
-    sync: str = field(
-        default="always",
-        metadata=about(
-            "When the Raft log is flushed to disk. always: before a change counts as committed. interval: "
-            "faster, but a power failure can lose the last 0.2 s of changes, including task completions. "
-            "Must be the same on all nodes.",
-            one_of=("always", "interval"),
-        ),
+    sync: str = option(
+        "always",
+        "When the Raft log is flushed to disk. always: before a change counts as committed. interval: "
+        "faster, but a power failure can lose the last 0.2 s of changes, including task completions. "
+        "Must be the same on all nodes.",
+        one_of=("always", "interval"),
     )
-    guarantee: str = field(
-        default=Guarantee.AT_LEAST_ONCE.value,
-        metadata=about(
-            "Delivery guarantee for handlers that do not declare one: at-least-once, exactly-once or "
-            "at-most-once. Must be the same on all nodes.",
-            one_of=tuple(Guarantee),
-        ),
+    guarantee: str = option(
+        Guarantee.AT_LEAST_ONCE.value,
+        "Delivery guarantee for handlers that do not declare one: at-least-once, exactly-once or "
+        "at-most-once. Must be the same on all nodes.",
+        one_of=tuple(Guarantee),
     )
-    result_ttl_s: float = field(
-        default=RESULT_TTL_S,
-        metadata=about("How long task results are kept. Must be the same on all nodes.", between=(1.0, YEAR_S)),
+    result_ttl_s: float = option(
+        RESULT_TTL_S, "How long task results are kept. Must be the same on all nodes.", between=(1.0, YEAR_S)
     )
-    history_mb: int = field(
-        default=256,
-        metadata=about(
-            "Megabytes of Kafka storage for the history of recent runs. 0: no history. Must be the same on all nodes.",
-            between=(0, 1_000_000),
-        ),
+    history_mb: int = option(
+        256,
+        "Megabytes of Kafka storage for the history of recent runs. 0: no history. Must be the same on all nodes.",
+        between=(0, 1_000_000),
     )
-    tls_dir: Path | None = field(
-        default=None,
-        metadata=about(
-            "Directory with this node's TLS certificates, as created by `quorate certs`. Enables mutual TLS "
-            "between nodes."
-        ),
+    tls_dir: Path | None = option(
+        None,
+        "Directory with this node's TLS certificates, as created by `quorate certs`. Enables mutual TLS between nodes.",
     )
-    api_tls: bool = field(default=False, metadata=about("Serve the API over TLS, using the certificates in --tls-dir."))
-    api_tokens: Path | None = field(
-        default=None,
-        metadata=about(
-            "File of tokens for API authentication. Each line is ROLE NAME TOKEN, where ROLE is read, submit or "
-            "operate."
-        ),
+    api_tls: bool = option(False, "Serve the API over TLS, using the certificates in --tls-dir.")
+    api_tokens: Path | None = option(
+        None,
+        "File of tokens for API authentication. Each line is ROLE NAME TOKEN, where ROLE is read, submit or operate.",
     )
-    insecure: bool = field(
-        default=False,
-        metadata=about(
-            "Allow connections between nodes, and from remote workers, without TLS on addresses other than loopback."
-        ),
+    insecure: bool = option(
+        False, "Allow connections between nodes, and from remote workers, without TLS on addresses other than loopback."
     )
-    entry_points: tuple[str, ...] = field(
-        default=(),
-        metadata=about("Comma-separated names of `quorate.handlers` entry points to load from installed packages."),
+    entry_points: tuple[str, ...] = option(
+        (), "Comma-separated names of `quorate.handlers` entry points to load from installed packages."
     )
-    plugins: Path | None = field(
-        default=None,
-        metadata=about(
-            "Directory of handler plugins (packages, modules, zip files and wheels). Changes are loaded automatically."
-        ),
+    plugins: Path | None = option(
+        None,
+        "Directory of handler plugins (packages, modules, zip files and wheels). Changes are loaded automatically.",
     )
-    no_rollback: bool = field(
-        default=False,
-        metadata=about(
-            "Keep reloaded handlers even if their first runs fail, instead of rolling back. For development."
-        ),
+    no_rollback: bool = option(
+        False, "Keep reloaded handlers even if their first runs fail, instead of rolling back. For development."
     )
-    grace_s: float = field(
-        default=10.0,
-        metadata=about(
-            "Graceful shutdown period: how long running tasks may continue after SIGTERM.", between=(0.0, 86_400.0)
-        ),
+    grace_s: float = option(
+        10.0, "Graceful shutdown period: how long running tasks may continue after SIGTERM.", between=(0.0, 86_400.0)
     )
-    log: str = field(
-        default=LogForm.TEXT.value,
-        metadata=about(
-            "Log format, also for the output of handlers: text, or json for one object per line.", one_of=tuple(LogForm)
-        ),
+    log: str = option(
+        LogForm.TEXT.value,
+        "Log format, also for the output of handlers: text, or json for one object per line.",
+        one_of=tuple(LogForm),
     )
-    probes: str = field(
-        default="",
-        metadata=about(
-            "HOST:PORT of the HTTP server for the web UI, /metrics, and the /livez and /readyz health checks. "
-            "Default: no HTTP server.",
-            is_address=True,
-        ),
+    probes: str = option(
+        "",
+        "HOST:PORT of the HTTP server for the web UI, /metrics, and the /livez and /readyz health checks. "
+        "Default: no HTTP server.",
+        is_address=True,
     )
-    web_proxy_host: str = field(
-        default="",
-        metadata=about(
-            "Host name under which a reverse proxy serves --probes. Only needed without --api-tokens; the port is then "
-            "read-only."
-        ),
+    web_proxy_host: str = option(
+        "",
+        "Host name under which a reverse proxy serves --probes. Only needed without --api-tokens; the port is then "
+        "read-only.",
     )
-    plugin_key: Path | None = field(
-        default=None,
-        metadata=about(
-            "Ed25519 public key in PEM format. Only plugins signed with the matching private key are loaded."
-        ),
+    plugin_key: Path | None = option(
+        None, "Ed25519 public key in PEM format. Only plugins signed with the matching private key are loaded."
     )
 
     def checked(self) -> NodeSettings:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field, fields
 
-from quorate.cluster.values.definition import about
+from quorate.cluster.values.definition import option
 
 UNIQUE_VALUE = "unique:"  # prefix of submitted values in the ledger, which then cannot collide with internal ones
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
@@ -74,52 +74,33 @@ class NewTask:
     trace: str = ""
     module: str = field(default="", compare=False)
     metadata: bytes = b""
-    priority: str = field(default="normal", metadata=about("Priority within the lane: high, normal or low."))
-    kind: str = field(default="", metadata=about("Category of the handler's work whose cost is measured separately."))
-    unique: str = field(
-        default="", metadata=about("Idempotency key: submits with the same value are one task and get the same key.")
+    priority: str = option("normal", "Priority within the lane: high, normal or low.")
+    kind: str = option("", "Category of the handler's work whose cost is measured separately.")
+    unique: str = option("", "Idempotency key: submits with the same value are one task and get the same key.")
+    unique_for_s: float = option(
+        UNIQUE_FOR_S, "Deduplication window; it always lasts until the task has finished, so 0 means only until then."
     )
-    unique_for_s: float = field(
-        default=UNIQUE_FOR_S,
-        metadata=about(
-            "Deduplication window; it always lasts until the task has finished, so 0 means only until then."
-        ),
+    guarantee: str = option(
+        "", "Override an at-least-once handler's guarantee: exactly-once (needs a check) or at-most-once."
     )
-    guarantee: str = field(
-        default="",
-        metadata=about("Override an at-least-once handler's guarantee: exactly-once (needs a check) or at-most-once."),
+    delay_s: float = option(0.0, "Delay before the task may start.")
+    at_ms: int = option(0, "Earliest start time, such as 2027-01-31T09:00+01:00 or 2027-01-31T08:00Z.")
+    when_due: str = option("run", "When a delayed task is due: run (ahead of queued tasks) or requeue (behind them).")
+    expires_s: float = option(
+        0.0, "Do not start the task later than this after it is submitted or due; 0 means no expiry."
     )
-    delay_s: float = field(default=0.0, metadata=about("Delay before the task may start."))
-    at_ms: int = field(
-        default=0, metadata=about("Earliest start time, such as 2027-01-31T09:00+01:00 or 2027-01-31T08:00Z.")
+    tenant: str = option("", "Tenant ID, used for fair scheduling and per-tenant limits.")
+    order_key: str = option("", "Tasks with the same order key run one at a time, in the order of their submits.")
+    cost: int = option(1, "Units that the task uses of its handler's weighted limits.")
+    debounce_key: str = option(
+        "", "Submits with this value share one task until it starts; the last sets its arguments and delay."
     )
-    when_due: str = field(
-        default="run",
-        metadata=about("When a delayed task is due: run (ahead of queued tasks) or requeue (behind them)."),
+    max_delay_s: float = option(
+        0.0, "Longest delay of a debounced task, counted from its first submit; 0 means no limit."
     )
-    expires_s: float = field(
-        default=0.0,
-        metadata=about("Do not start the task later than this after it is submitted or due; 0 means no expiry."),
-    )
-    tenant: str = field(default="", metadata=about("Tenant ID, used for fair scheduling and per-tenant limits."))
-    order_key: str = field(
-        default="", metadata=about("Tasks with the same order key run one at a time, in the order of their submits.")
-    )
-    cost: int = field(default=1, metadata=about("Units that the task uses of its handler's weighted limits."))
-    debounce_key: str = field(
-        default="",
-        metadata=about(
-            "Submits with this value share one task until it starts; the last sets its arguments and delay."
-        ),
-    )
-    max_delay_s: float = field(
-        default=0.0,
-        metadata=about("Longest delay of a debounced task, counted from its first submit; 0 means no limit."),
-    )
-    after: bytes = field(default=b"", metadata=about("Keys of the tasks that must finish before this one starts."))
-    run_if: str = field(
-        default="succeeded",
-        metadata=about("With after: run if all of those tasks have succeeded, or finished, or if any has failed."),
+    after: bytes = option(b"", "Keys of the tasks that must finish before this one starts.")
+    run_if: str = option(
+        "succeeded", "With after: run if all of those tasks have succeeded, or finished, or if any has failed."
     )
 
 
@@ -167,6 +148,44 @@ class ProgressView:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TaskDescription:
+    """What a task is, whatever its state. Statuses, explanations and lists of tasks all contain it.
+
+    A task that succeeded, expired or was cancelled is described from the history, so its optional fields are `None`.
+
+    Attributes:
+        handler: Its handler.
+        tenant: Its `tenant` option.
+        kind: Its `kind` option.
+        priority: Its `priority` option, or `"due"` for a delayed task that goes ahead of queued tasks.
+        guarantee: Its `guarantee` option, if that differs from the handler's.
+        cost: Its `cost` option.
+        submitted_ms: When it was submitted, in milliseconds since the Unix epoch.
+        expires_ms: When it expires, in milliseconds since the Unix epoch, or 0.
+        failed_attempts: The number of its last failed attempt, or 0.
+        error: The first line of its last error, or empty.
+    """
+
+    handler: str
+    tenant: str = ""
+    kind: str = ""
+    priority: str | None = None
+    guarantee: str | None = None
+    cost: int | None = None
+    submitted_ms: int = 0
+    expires_ms: int | None = None
+    failed_attempts: int | None = None
+    error: str | None = None
+
+    @property
+    def options(self) -> dict[str, str | int]:
+        """The task options that are known and differ from their defaults, by field name."""
+        defaults = {one.name: one.default for one in TASK_OPTIONS} | {"expires_ms": 0}
+        values = {name: getattr(self, name, None) for name in defaults}
+        return {name: value for name, value in values.items() if value not in (None, defaults[name])}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TaskStatus:
     """The current status of one task.
 
@@ -174,7 +193,7 @@ class TaskStatus:
         key: The task's key.
         state: Its `TaskState`.
         result: The encoded result. `Client.status` leaves it `None`; use `Client.result`.
-        error: The last error of a dead or retrying task, or why the task is in doubt.
+        error: The first line of the last error of a dead or retrying task, or why the task is in doubt.
         node: The node that holds or last held the task, if known.
         progress: The progress of a running task, if it has reported any.
         attempt: The attempt number of the latest claim on an unfinished task, or 0.
@@ -184,8 +203,8 @@ class TaskStatus:
         when_due: The `when_due` option of a delayed task.
         error_classes: For a dead task, the names of the exception class and its bases, most specific first, such as
             `"requests.exceptions.Timeout"` and `"builtins.OSError"`.
-        traceback: The traceback of the last failed attempt, while its retry is not due yet. That of a dead task is part
-            of `error`.
+        traceback: The rest of that error, for a dead task and for a retry that is not due yet.
+        description: Its handler, tenant and options, if they were requested with `describe=True` and found.
     """
 
     key: int
@@ -201,6 +220,12 @@ class TaskStatus:
     when_due: str = ""
     error_classes: tuple[str, ...] = ()
     traceback: str = ""
+    description: TaskDescription | None = None
+
+    @property
+    def full_error(self) -> str:
+        """The error, followed by its traceback."""
+        return "\n".join(filter(None, (self.error, self.traceback)))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from typing import Any
 
 from quorate.cluster.client.async_client import AsyncClient
+from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import DeadFilter, DoubtsPage
 from quorate.cluster.web.lists import dead_filter, key_of
@@ -48,9 +49,7 @@ async def cancel_delayed(client: AsyncClient, params: Parameters, who: str) -> M
 async def run_now(client: AsyncClient, params: Parameters, who: str) -> Messages:
     errors = Counter(one.error for one in await client.run_now(_keys(params), who=who))
     due = errors.pop("", 0)  # an empty error means success
-    yield f"{due:,} due now" + "".join(
-        f"; {occurrences:,} unchanged: {error}" for error, occurrences in errors.most_common(3)
-    )
+    yield f"{due:,} due now{_commonest(errors, 'unchanged')}"
 
 
 def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
@@ -79,10 +78,15 @@ def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, 
             yield f"{count:,} {outcome_text}; {page.looked:,} of {page.total:,} records searched"
         # Each retry creates a new task. Their keys are shown only if there are at most `NEW_KEYS_SHOWN`.
         new_tasks = " as " + ", ".join(f"task {key}" for key in new_keys) if 0 < len(new_keys) == count else ""
-        failures = "".join(f"; {occurrences:,} failed: {error}" for error, occurrences in errors.most_common(3))
-        yield f"{count:,} {outcome_text}{new_tasks}{failures}"
+        yield f"{count:,} {outcome_text}{new_tasks}{_commonest(errors)}"
 
     return retry_or_discard
+
+
+async def retry_corrected(client: AsyncClient, params: Parameters, who: str) -> Messages:
+    """Retry one dead task. The arguments arrive as JSON text, because JavaScript would round large integers."""
+    arguments = parse_arguments(_text(params, "args"), "the text of the arguments")
+    yield f"resubmitted as task {await client.retry_dead(key_of(_text(params, 'key')), arguments, who=who)}"
 
 
 def _doubt_action(decision: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
@@ -108,9 +112,7 @@ def _doubt_action(decision: str, outcome_text: str) -> Callable[[AsyncClient, Pa
         answers = await client.resolve_doubts(keys, decision, who=who)
         errors = Counter(answer.error for answer in answers if answer.error)
         resolved = len(answers) - sum(errors.values())
-        return f"{resolved:,} {outcome_text}" + "".join(
-            f"; {occurrences:,} failed: {error}" for error, occurrences in errors.most_common(3)
-        )
+        return f"{resolved:,} {outcome_text}{_commonest(errors)}"
 
     return resolve
 
@@ -141,12 +143,7 @@ def _schedule_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Par
             handle = await client.schedules.run(name, who=who)
             yield f"{name} was submitted as task {handle.key}"
             return
-        methods = {
-            "pause": client.schedules.pause,
-            "resume": client.schedules.resume,
-            "remove": client.schedules.remove,
-        }
-        await methods[verb](name, who=who)
+        await getattr(client.schedules, verb)(name, who=who)
         yield f"{name} {outcome_text}"
 
     return change
@@ -175,6 +172,7 @@ ACTIONS: Mapping[str, Callable[[AsyncClient, Parameters, str], Messages]] = {
     "cancel-delayed": cancel_delayed,
     "run-now": run_now,
     "dead-retry": _dead_letter_action("retry", "resubmitted"),
+    "dead-correct": retry_corrected,
     "dead-discard": _dead_letter_action("discard", "discarded"),
     "doubt-executed": _doubt_action("executed", "marked as done"),
     "doubt-retry": _doubt_action("retry", "queued to run again"),
@@ -194,8 +192,14 @@ ACTIONS: Mapping[str, Callable[[AsyncClient, Parameters, str], Messages]] = {
 
 
 def parameters_for_log(params: Parameters) -> str:
-    """Return the action's parameters, shortened for the log, without `act`, which is the action's name."""
-    return json.dumps({name: value for name, value in params.items() if name != "act"}, ensure_ascii=True)[:500]
+    """Return the action's parameters, shortened for the log, without its name (`act`) and a task's arguments."""
+    return json.dumps(
+        {name: value for name, value in params.items() if name not in ("act", "args")}, ensure_ascii=True
+    )[:500]
+
+
+def _commonest(errors: Counter[str], outcome_text: str = "failed") -> str:
+    return "".join(f"; {count:,} {outcome_text}: {error}" for error, count in errors.most_common(3))
 
 
 def _text(params: Parameters, name: str) -> str:

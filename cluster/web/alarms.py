@@ -24,7 +24,7 @@ class Severity(StrEnum):
     NOTICE = "note"  # an intended state, such as a pause
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class Alarm:
     """One alarm. `page` names the page of the web UI that has the details, or is "" if there is none."""
 
@@ -45,9 +45,8 @@ def alarms(
 
     `nodes` has all members, with the serving node first. `quorate doctor` also uses `machines` and `queues`.
     """
-    missing = {
-        one.handler for one in (() if handlers is None else handlers.waiting)
-    }  # these have an alarm of their own
+    # Missing handlers have an alarm of their own.
+    missing = {one.handler for one in (() if handlers is None else handlers.waiting)}
     found = [
         *_member_alarms(nodes, machines, [queue for queue in queues if queue.handler not in missing], now_ms),
         *_lane_alarms([response.value for response in lanes if response.value is not None]),
@@ -61,18 +60,18 @@ def _member_alarms(
 ) -> Iterator[Alarm]:
     views = [response.value for response in nodes if response.value is not None]
     for finding in diagnose(views, machines, datetime.fromtimestamp(now_ms / 1000, UTC), queues):
-        yield _alarm(
+        yield Alarm(
             Severity.ERROR if finding.is_wrong else Severity.WARNING, f"{finding.about}: {finding.sentence}", ""
         )
     quorum = len(nodes) // 2 + 1
     if len(views) < len(nodes) and len(views) == quorum:
-        yield _alarm(Severity.ERROR, "If one more node fails, the cluster loses its quorum.", "")
+        yield Alarm(Severity.ERROR, "If one more node fails, the cluster loses its quorum.", "")
 
 
 def _lane_alarms(views: Sequence[LanesView]) -> Iterator[Alarm]:
     for lane in LANES:
         if any(entry.paused for view in views for entry in view.backlog if entry.lane == lane):
-            yield _alarm(Severity.NOTICE, f"Lane {lane} is paused.", "limits")
+            yield Alarm(Severity.NOTICE, f"Lane {lane} is paused.", "limits")
 
 
 def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView | None) -> Iterator[Alarm]:
@@ -80,15 +79,11 @@ def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView
     counters = next((response.value.counters for response in nodes if response.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
         text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."
-        yield _alarm(Severity.WARNING, text, "doubts")
+        yield Alarm(Severity.WARNING, text, "doubts")
     if dead := counters.get("dead_open", 0):
-        yield _alarm(Severity.WARNING, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
+        yield Alarm(Severity.WARNING, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
     if double_effects := counters.get("double_effects", 0):
-        yield _alarm(Severity.WARNING, f"{double_effects:,} tasks may have taken effect twice.", "doubts")
+        yield Alarm(Severity.WARNING, f"{double_effects:,} tasks may have taken effect twice.", "doubts")
     for one in () if handlers is None else handlers.waiting:
         text = f"{one.tasks:,} tasks are queued for the handler {one.handler}, which no node has. Deploy or rename it."
-        yield _alarm(Severity.WARNING, text, "handlers")
-
-
-def _alarm(level: Severity, text: str, page: str) -> Alarm:
-    return Alarm(level=level, text=text, page=page)
+        yield Alarm(Severity.WARNING, text, "handlers")

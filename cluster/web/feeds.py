@@ -16,6 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from contextlib import suppress
 from dataclasses import dataclass
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.web.page_access import Visitor
 from quorate.cluster.web.snapshots import Json
@@ -133,7 +134,7 @@ class Feeds:
             except Exception as error:  # a bug: log it and keep the page working
                 _log.exception("page_part_failed")
                 data = {"error": f"could not load this part of the page: {type(error).__name__}"}
-            feed.publish(json.dumps({"at_ms": int(time.time() * 1000), **data}))
+            feed.publish(json.dumps({"at_ms": wall_clock_ms(), **data}))
             cpu_used_s = time.thread_time() - cpu_before_s
             with suppress(TimeoutError):
                 async with asyncio.timeout(max(part.every_s, cpu_used_s / CPU_SHARE)):

@@ -10,16 +10,16 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict
-from heapq import heappush, heappushpop
 from typing import Any
 
+from quorate.cluster.client.administration.newest_dead import NewestDead
 from quorate.cluster.client.async_client import AsyncClient
+from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.task_ids import parse_key
-from quorate.cluster.values.views import DeadFilter, DeadView, DoubtView, RunView, TaskFilter, UnfinishedView
+from quorate.cluster.values.views import DeadFilter, DoubtView, RunView, TaskFilter
 from quorate.cluster.web.snapshots import Json
-from quorate.executor import PayloadError, decode_arguments
 
 SHOWN_MAX = 200
 UNFINISHED_SHOWN = 50
@@ -27,6 +27,8 @@ SEARCH_TIMEOUT_S = 5.0
 RESULT_TIMEOUT_S = 2.0
 NEXT_FIRINGS = 3
 TEXT_CHARACTERS_MAX = 20_000  # of arguments, results and output
+
+KEY_FIELDS = ("key", "last_key", "retry_of", "retried_as")
 
 QueryParams = Mapping[str, str]
 
@@ -38,12 +40,8 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
     recorded individually, because of high throughput. "is_kept" is false if the cluster keeps no history.
     """
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
-    task_filter = TaskFilter(
-        handler=params.get("handler", ""),
-        state=params.get("state", ""),
-        error=params.get("error", ""),
-        since_ms=_time_ms(params, "since_ms"),
-    )
+    texts: dict[str, Any] = {name: params.get(name, "") for name in ("handler", "tenant", "state", "error")}
+    task_filter = TaskFilter(since_ms=_time_ms(params, "since_ms"), **texts)
     found, left_out = list[RunView](), 0
     async for page in client.history(task_filter, cursor=params.get("cursor", ""), limit=SHOWN_MAX):
         found += page.runs
@@ -51,7 +49,7 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
         if len(found) >= SHOWN_MAX or time.monotonic() >= deadline:
             break
     return {
-        "runs": [_run_json(view) for view in found],
+        "runs": list(map(_json, found)),
         "cursor": page.cursor,
         "back_to_ms": page.back_to_ms,
         "left_out": left_out,
@@ -61,17 +59,22 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
 
 async def task(client: AsyncClient, params: QueryParams) -> Json:
     """Return everything that is known about one task."""
-    key = key_of(params.get("key", ""))
+    unique = params.get("unique", "")
+    key = await client.find_unique(unique) if unique else key_of(params.get("key", ""))
+    if not key:
+        raise Refused(f"no task has the idempotency key {unique[:100]!r}, or its deduplication window has ended")
     zone = params.get("zone_s", "")  # the browser's UTC offset in seconds
     zone_s = int(zone) if zone.removeprefix("-").isdecimal() and len(zone) < 7 else None
     view, status = await client.explain(key, zone_s=zone_s), await client.status(key)
     details: Json = {
         "key": str(key),
+        "unique": unique,
         "state": view.state,
+        "options": {} if view.description is None else view.description.options,
         "handler": view.handler,
         "submitted_ms": view.submitted_ms,
         "whys": [why.sentence for why in view.whys],
-        "runs": [_run_json(one) for one in reversed(view.runs)],
+        "runs": list(map(_json, reversed(view.runs))),
         "node": status.node,
         "due_ms": status.due_ms,
         "traceback": _truncated(view.traceback),
@@ -89,12 +92,12 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
                 details["no_result"] = str(error)
         case TaskState.DEAD:
             async for page in client.dead(DeadFilter(keys=(key,)), with_arguments=True):
-                details |= next(({"dead": _dead_json(entry)} for entry in page.tasks), {})
+                details |= next(({"dead": _json(entry)} for entry in page.tasks), {})
             if details.get("dead", {}).get("settled"):  # already retried or discarded, so omit the advice to retry
                 details["whys"] = [why.sentence for why in view.whys if why.code != "advice"]
         case TaskState.IN_DOUBT:
             async for doubts in client.doubts([key], with_tasks=True):
-                details |= next(({"doubt": _doubt_json(entry)} for entry in doubts.doubts), {})
+                details |= next(({"doubt": _json(entry)} for entry in doubts.doubts), {})
     return details
 
 
@@ -104,33 +107,18 @@ async def dead(client: AsyncClient, params: QueryParams) -> Json:
     The search stops at a deadline. "looked" says how many of the dead-letter topic's "total" records it had scanned.
     """
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
-    # A min-heap of the newest tasks, by time of death. The middle element is a counter that breaks ties.
-    heap: list[tuple[int, int, DeadView]] = []
-    seen: set[int | str] = set()
-    looked = total = omitted = 0
+    newest = NewestDead(SHOWN_MAX)
     async for page in client.dead(dead_filter(params), with_arguments=True, newest=SHOWN_MAX):
-        omitted += page.omitted
-        for view in page.tasks:
-            # An unreadable record has no key, so it is identified by `place`, its partition and offset.
-            if (identity := view.key or view.place) in seen:
-                continue
-            seen.add(identity)
-            (heappush if len(heap) < SHOWN_MAX else heappushpop)(heap, (view.died_ms, len(seen), view))
-        looked, total = page.looked, page.total
+        newest.add(page)
         if time.monotonic() >= deadline:
             break
-    return {
-        "tasks": [_dead_json(one) for _, _, one in sorted(heap, reverse=True)],
-        "count": len(seen) + omitted,
-        "looked": looked,
-        "total": total,
-    }
+    return {"tasks": list(map(_json, newest.tasks)), "count": newest.count, "looked": page.looked, "total": page.total}
 
 
 async def delayed(client: AsyncClient, params: QueryParams) -> Json:
     """Return the delayed tasks that are due soonest."""
     page = await client.delayed(params.get("handler", ""), limit=SHOWN_MAX)
-    return {**asdict(page), "tasks": [{**asdict(view), "key": str(view.key)} for view in page.tasks]}
+    return {**asdict(page), "tasks": list(map(_json, page.tasks))}
 
 
 async def unfinished(client: AsyncClient, params: QueryParams) -> Json:
@@ -140,7 +128,9 @@ async def unfinished(client: AsyncClient, params: QueryParams) -> Json:
     async for page in client.unfinished(state, with_arguments=True, limit=UNFINISHED_SHOWN, **filters):
         if page.tasks or time.monotonic() >= deadline:
             break
-    tasks = [_unfinished_json(view) for view in page.tasks]
+    tasks = [
+        _json(view) | ({"arguments": "(too large to list)"} if view.arguments is None else {}) for view in page.tasks
+    ]
     return {"state": state, "tasks": tasks, "cursor": page.cursor, "is_complete": page.is_complete}
 
 
@@ -158,24 +148,19 @@ async def doubts(client: AsyncClient, params: QueryParams) -> Json:
             break
     overtaken = await client.overtaken()
     return {
-        "tasks": [_doubt_json(view) for view in found[:SHOWN_MAX]],
+        "tasks": [_json(view) for view in found[:SHOWN_MAX]],
         "total": total,
-        "overtaken": [{**asdict(entry), "key": str(entry.key)} for entry in overtaken.overtaken[:SHOWN_MAX]],
+        "overtaken": list(map(_json, overtaken.overtaken[:SHOWN_MAX])),
         "overtaken_total": overtaken.total,
     }
 
 
 async def schedules(client: AsyncClient, params: QueryParams) -> Json:
-    return {
-        "schedules": [
-            {**asdict(one), "last_key": str(one.last_key), "arguments": arguments_text(one.arguments)}
-            for one in await client.schedules.list(coming=NEXT_FIRINGS)
-        ]
-    }
+    return {"schedules": list(map(_json, await client.schedules.list(coming=NEXT_FIRINGS)))}
 
 
 async def limits(client: AsyncClient, params: QueryParams) -> Json:
-    return asdict(await client.limits())
+    return asdict(await client.limits(with_tenants=True, tenant=params.get("tenant", "")))
 
 
 LISTS: Mapping[str, Callable[[AsyncClient, QueryParams], Awaitable[Json]]] = {
@@ -198,12 +183,8 @@ def key_of(text: str) -> int:
 
 
 def dead_filter(params: QueryParams) -> DeadFilter:
-    return DeadFilter(
-        handler=params.get("handler", ""),
-        error=params.get("error", ""),
-        outcome=params.get("outcome", ""),
-        since_ms=_time_ms(params, "since_ms"),
-    )
+    texts: dict[str, Any] = {name: params.get(name, "") for name in ("handler", "tenant", "error", "outcome")}
+    return DeadFilter(since_ms=_time_ms(params, "since_ms"), **texts)
 
 
 def _time_ms(params: QueryParams, name: str) -> int:
@@ -213,13 +194,7 @@ def _time_ms(params: QueryParams, name: str) -> int:
 
 def arguments_text(arguments: bytes | None) -> str:
     """Format encoded arguments as in a call, such as `1, to="a"`."""
-    if arguments is None:
-        return ""
-    try:
-        args, kwargs = decode_arguments(arguments)
-    except PayloadError as error:
-        return f"({error})"
-    return _truncated(", ".join([*map(as_text, args), *(f"{name}={as_text(value)}" for name, value in kwargs.items())]))
+    return "" if arguments is None else _truncated(call_text(arguments))
 
 
 def as_text(value: Any) -> str:
@@ -232,20 +207,9 @@ def _truncated(text: str) -> str:
     return f"{text[:TEXT_CHARACTERS_MAX]}... ({len(text) - TEXT_CHARACTERS_MAX:,} more characters)"
 
 
-def _run_json(view: RunView) -> Json:
-    return {**asdict(view), "key": str(view.key)}
-
-
-def _dead_json(view: DeadView) -> Json:
-    keys = {"key": str(view.key), "retry_of": str(view.retry_of), "retried_as": str(view.retried_as)}
-    return {**asdict(view), **keys, "arguments": arguments_text(view.arguments)}
-
-
-def _unfinished_json(view: UnfinishedView) -> Json:
-    arguments = "(too large to list)" if view.arguments is None else arguments_text(view.arguments)
-    shown = {name: value for name, value in asdict(view).items() if name != "metadata"}
-    return {**shown, "key": str(view.key), "arguments": arguments}
-
-
-def _doubt_json(view: DoubtView) -> Json:
-    return {**asdict(view), "key": str(view.key), "arguments": arguments_text(view.arguments)}
+def _json(view: Any) -> Json:
+    """Return the fields of a view, with its task keys and arguments as text."""
+    shown = {
+        name: str(value) if name in KEY_FIELDS else value for name, value in asdict(view).items() if name != "metadata"
+    }
+    return shown | ({"arguments": arguments_text(view.arguments)} if "arguments" in shown else {})

@@ -7,11 +7,11 @@ every node with the credentials of the `visitor`, the logged-in user.
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.values.views import QueuesView
 from quorate.cluster.web import snapshots
 from quorate.cluster.web.alarms import alarms
@@ -25,7 +25,7 @@ HOUR_MS = 3_600_000
 
 def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
     async def summary(visitor: Visitor) -> Json:
-        local_view, now_ms = await calls.local_view(), int(time.time() * 1000)
+        local_view, now_ms = await calls.local_view(), wall_clock_ms()
         nodes, lanes = await calls.call_all(visitor, "View"), await calls.call_all(visitor, "Lanes")
         handlers = _values(await calls.call_all(visitor, "Handlers"))
         counts = next(iter(_values(await calls.call_all(visitor, "Queues"))), QueuesView())
@@ -39,7 +39,7 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
         return snapshots.cluster(await calls.call_all(visitor, "View"), () if newest is None else newest.backlog)
 
     async def history(visitor: Visitor) -> Json:
-        began_ms = int(time.time() * 1000) - HOUR_MS
+        began_ms = wall_clock_ms() - HOUR_MS
         runs = _values(await calls.call_all(visitor, "Runs", after_ms=began_ms))
         # This is slow with fifty nodes, and must not block the health probes, which share this event loop.
         return await asyncio.to_thread(snapshots.history, runs)
@@ -52,7 +52,7 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
 
     async def handlers(visitor: Visitor) -> Json:
         # Only the totals per handler are needed, so `after_ms` is now, which leaves out the history.
-        runs = _values(await calls.call_all(visitor, "Runs", after_ms=int(time.time() * 1000)))
+        runs = _values(await calls.call_all(visitor, "Runs", after_ms=wall_clock_ms()))
         client = await calls.client(visitor)
         sources = _values(await calls.call_all(visitor, "Handlers"))
         local_view = await calls.local_view()

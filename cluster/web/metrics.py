@@ -6,9 +6,11 @@ Cluster-wide metrics say so in their help text; every node reports them, so aggr
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
+from itertools import accumulate
+from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector
 from prometheus_client.core import (
@@ -22,6 +24,7 @@ from prometheus_client.exposition import choose_encoder
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
@@ -50,6 +53,8 @@ DISPATCH_COUNTERS = {
 }
 CLUSTER = "Cluster-wide: every node reports the same value."
 
+Row = Sequence[Any]  # the values of a sample's labels, and then its own
+
 
 class NodeMetrics:
     """The metrics of one node, which must have started before they are scraped."""
@@ -76,15 +81,23 @@ class _NodeCollector(Collector):
         return []
 
     def collect(self) -> Iterator[Metric]:
-        now_ms = int(time.time() * 1000)
+        now_ms = wall_clock_ms()
         yield from _node_metrics(self._node.view())
         yield from _lane_metrics(self._node.lanes(with_reasons=False), now_ms)
         yield from _queue_metrics(self._node.queues(), now_ms)
         yield from _run_metrics(self._node.runs(after_ms=now_ms))  # only the totals, without any past periods
 
 
-def _gauge(name: str, text: str, value: float, unit: str = "") -> Metric:
-    return GaugeMetricFamily(name, text, value=value, unit=unit)
+def _gauge(name: str, text: str, value: float) -> Metric:
+    return GaugeMetricFamily(name, text, value=value)
+
+
+def _labelled(name: str, text: str, labels: str, rows: Iterable[Row], kind: Any = GaugeMetricFamily) -> Metric:
+    """Return a metric with one sample per row. `labels` has the names of its labels, separated by spaces."""
+    family: Metric = kind(name, text, labels=labels.split())
+    for *values, value in rows:
+        kind.add_metric(family, values, value)
+    return family
 
 
 def _node_metrics(node: NodeView) -> Iterator[Metric]:
@@ -124,14 +137,11 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
         "Estimated size of this node's cache of task bodies.",
         counters.get("cached_bytes", 0),
     )
-    problems = GaugeMetricFamily(
-        "quorate_problem",
-        "1 while this node has a lasting problem with Kafka or its disk.",
-        labels=["about", "action", "reason", "level"],
-    )
-    for one in node.problems:
-        problems.add_metric([one.about.lower(), one.action, one.reason, "error" if one.is_wrong else "warning"], 1)
-    yield problems
+    problems = [
+        (one.about.lower(), one.action, one.reason, "error" if one.is_wrong else "warning", 1) for one in node.problems
+    ]
+    text = "1 while this node has a lasting problem with Kafka or its disk."
+    yield _labelled("quorate_problem", text, "about action reason level", problems)
     if node.certificate_ends is not None:
         end = datetime.fromisoformat(node.certificate_ends).timestamp()
         yield _gauge("quorate_certificate_expiry_timestamp_seconds", "Expiry time of this node's certificate.", end)
@@ -143,22 +153,15 @@ def _connected(node: NodeView) -> int:
 
 def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
     def by_lane(name: str, text: str, value: Callable[[str], float], lanes: Sequence[str] = LANES) -> Metric:
-        family = GaugeMetricFamily(name, text, labels=["lane"])
-        for lane in lanes:
-            family.add_metric([lane], value(lane))
-        return family
+        return _labelled(name, text, "lane", [(lane, value(lane)) for lane in lanes])
 
     lanes, backlog = {lane.lane: lane for lane in view.lanes}, {entry.lane: entry for entry in view.backlog}
     yield by_lane(
         "quorate_lane_waiting_tasks", "Queued tasks in this node's partitions.", lambda lane: lanes[lane].waiting
     )
     yield by_lane("quorate_lane_running_tasks", "Tasks running on this node.", lambda lane: lanes[lane].running)
-    started = CounterMetricFamily(
-        "quorate_lane_started_tasks", "Tasks that this node sent to workers.", labels=["lane"]
-    )
-    for name in LANES:
-        started.add_metric([name], lanes[name].started)
-    yield started
+    started, text = [(name, lanes[name].started) for name in LANES], "Tasks that this node sent to workers."
+    yield _labelled("quorate_lane_started_tasks", text, "lane", started, CounterMetricFamily)
     yield by_lane("quorate_lane_slots", "Tasks that may run concurrently on this node.", lambda lane: lanes[lane].slots)
     yield by_lane(
         "quorate_lane_oldest_waiting_seconds",
@@ -179,16 +182,10 @@ def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
             sum(entry.work_s for entry in view.backlog),
         )
     # A worker's form is how it runs tasks: "process", "threads" or "loop".
-    workers = GaugeMetricFamily("quorate_workers", "Worker processes of this node.", labels=["form"])
-    memory = GaugeMetricFamily(
-        "quorate_workers_memory_bytes", "Resident memory of the worker processes.", labels=["form"]
-    )
-    for form in sorted({runner.form for runner in view.runners}):
-        runners = [runner for runner in view.runners if runner.form == form]
-        workers.add_metric([form], len(runners))
-        memory.add_metric([form], sum(runner.rss_bytes for runner in runners))
-    yield workers
-    yield memory
+    workers = sorted(Counter(runner.form for runner in view.runners).items())
+    memory = [(form, sum(runner.rss_bytes for runner in view.runners if runner.form == form)) for form, _ in workers]
+    yield _labelled("quorate_workers", "Worker processes of this node.", "form", workers)
+    yield _labelled("quorate_workers_memory_bytes", "Resident memory of the worker processes.", "form", memory)
 
 
 def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
@@ -197,10 +194,7 @@ def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
     queues = sorted(view.queues, key=lambda queue: queue.waiting + queue.running, reverse=True)[:QUEUES_MAX]
 
     def by_handler(name: str, text: str, value: Callable[[QueueView], float]) -> Metric:
-        family = GaugeMetricFamily(name, f"{text} {CLUSTER}", labels=["handler"])
-        for queue in queues:
-            family.add_metric([queue.handler], value(queue))
-        return family
+        return _labelled(name, f"{text} {CLUSTER}", "handler", [(queue.handler, value(queue)) for queue in queues])
 
     yield by_handler("quorate_queue_waiting_tasks", "Tasks that are due and not running.", lambda queue: queue.waiting)
     yield by_handler("quorate_queue_running_tasks", "Tasks that are running.", lambda queue: queue.running)
@@ -214,15 +208,9 @@ def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
         "Estimated time for one worker to finish the tasks that are neither delayed nor paused, for autoscalers.",
         lambda queue: queue.work_s,
     )
-    blocked = GaugeMetricFamily(
-        "quorate_queue_blocked",
-        f"1 while the reason holds back waiting tasks. {CLUSTER}",
-        labels=["handler", "reason", "limit"],
-    )
-    for queue in queues:
-        if queue.reason:
-            blocked.add_metric([queue.handler, queue.reason, *([queue.limit] if queue.limit else [])], 1)
-    yield blocked
+    blocked = [(queue.handler, queue.reason, *filter(None, [queue.limit]), 1) for queue in queues if queue.reason]
+    text = f"1 while the reason holds back waiting tasks. {CLUSTER}"
+    yield _labelled("quorate_queue_blocked", text, "handler reason limit", blocked)
 
 
 def _age_s(since_ms: int, now_ms: int) -> float:
@@ -231,10 +219,8 @@ def _age_s(since_ms: int, now_ms: int) -> float:
 
 def _run_metrics(view: RunsView) -> Iterator[Metric]:
     for counter, text in HANDLER_COUNTERS.items():
-        family = CounterMetricFamily(f"quorate_tasks_{counter}", text, labels=["handler"])
-        for handler in view.handlers:
-            family.add_metric([handler.handler], getattr(handler, counter))
-        yield family
+        rows = [(one.handler, getattr(one, counter)) for one in view.handlers]
+        yield _labelled(f"quorate_tasks_{counter}", text, "handler", rows, CounterMetricFamily)
     runs = HistogramMetricFamily("quorate_run_duration_seconds", "Duration of runs.", labels=["handler"])
     waits = HistogramMetricFamily(
         "quorate_start_latency_seconds",
@@ -252,8 +238,5 @@ def _add_histogram(
     family: HistogramMetricFamily, handler_runs: HandlerRunsView, counts: Sequence[int], sum_s: float
 ) -> None:
     """Add one handler's histogram, converting its counts per bucket to Prometheus's cumulative counts."""
-    buckets, cumulative = [], 0
-    for edge_s, count in zip((*map(str, EDGES_S), "+Inf"), counts, strict=True):
-        cumulative += count
-        buckets.append((edge_s, cumulative))
+    buckets = list(zip((*map(str, EDGES_S), "+Inf"), accumulate(counts), strict=True))
     family.add_metric([handler_runs.handler], buckets, sum_s)

@@ -11,6 +11,7 @@ import time
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic, TypeVar
 
 from quorate.cluster.client.async_client import AsyncClient
@@ -46,7 +47,7 @@ class NodeCalls:
     """Calls the nodes, from one event loop only. `local_node` knows the addresses of the others."""
 
     def __init__(self, settings: NodeSettings, local_node: NodeApi) -> None:
-        self._settings, self._local_node = settings, local_node
+        self._local_node = local_node
         files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         self._tls_files = files
         self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
@@ -74,12 +75,9 @@ class NodeCalls:
         addresses = [member.api for member in _members(await self.local_view()) if member.api]
         cached = self._clients.get(visitor.token)
         if cached is None or cached[0] != addresses:
-            credentials: dict[str, Any] = {"token": visitor.token}
-            if self._tls_files is not None:
-                credentials["ca"] = self._tls_files.ca
-                if not visitor.token:
-                    credentials["certificate"] = self._tls_files.certificate
-            cached = addresses, AsyncClient(",".join(addresses), timeout_s=TIMEOUT_S, **credentials)
+            access = self._access(visitor.token) or Access()
+            files: dict[str, Any] = {"ca": access.ca or "", "certificate": access.certificate or ""}
+            cached = addresses, AsyncClient(",".join(addresses), timeout_s=TIMEOUT_S, token=visitor.token, **files)
             self._clients[visitor.token] = cached
         return cached[1]
 
@@ -120,16 +118,15 @@ class NodeCalls:
         request, channels = request_of(definition, fields), self._channels_of(visitor)
 
         async def call_member(member: PeerView) -> NodeResponse[Any]:
-            member_name = member.name or member.peer
+            respond = partial(NodeResponse, name=member.name or member.peer, peer=member.peer)
             if not member.api:
-                return NodeResponse(
-                    name=member_name, peer=member.peer, value=None, why="no contact since this node started"
-                )
+                return respond(value=None, why="no contact since this node started")
             try:
-                answer = await channels.call(member.api, name, request, NODE_TIMEOUT_S)
+                return respond(
+                    value=value_of(definition, await channels.call(member.api, name, request, NODE_TIMEOUT_S))
+                )
             except QuorateError as error:
-                return NodeResponse(name=member_name, peer=member.peer, value=None, why=str(error))
-            return NodeResponse(name=member_name, peer=member.peer, value=value_of(definition, answer))
+                return respond(value=None, why=str(error))
 
         return list(await asyncio.gather(*map(call_member, _members(await self.local_view()))))
 

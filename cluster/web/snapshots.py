@@ -27,6 +27,7 @@ from quorate.cluster.web.node_calls import NodeResponse
 from quorate.executor.internal_api import Histogram
 
 Json = dict[str, Any]
+MEMBER_FIELDS = ("api", "version", "pid", "ready", "drain", "is_leader", "term", "certificate_ends")
 LONGEST_MAX = 20  # longest-running tasks that are shown
 REASONS_MAX = 100  # scheduling decisions that are shown
 
@@ -47,16 +48,9 @@ def _member(response: NodeResponse[NodeView]) -> Json:
     if node is None:
         return identity
     return identity | {
-        "api": node.api,
-        "version": node.version,
-        "pid": node.pid,
-        "ready": node.ready,
-        "drain": node.drain,
-        "is_leader": node.is_leader,
-        "term": node.term,
+        **{name: getattr(node, name) for name in MEMBER_FIELDS},
         "workers": len(node.worker_pids),
         "running": sum(lane.running for lane in node.lanes),
-        "certificate_ends": node.certificate_ends,
         "trips": {peer.peer: peer.round_trip_ms if peer.connected else None for peer in node.peers},
     }
 

@@ -14,6 +14,7 @@ shards. `unbind` ends a binding early, but only if its key has been executed.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import chain
 from typing import Any, NamedTuple
 
 import msgpack
@@ -56,10 +57,6 @@ class Bindings:
         """Return the binding of a value, including an expired one that has not been removed yet."""
         packed = self._values.get(value)
         return None if packed is None else Binding(*packed)
-
-    def unconfirmed(self) -> Iterator[tuple[str, int]]:
-        """Yield `(value, key)` for each binding that is not confirmed."""
-        return ((value, key) for value, (key, _, confirmed) in self._values.items() if not confirmed)
 
     def apply(self, command: list[Any], context: Context) -> Any:
         match command:
@@ -115,14 +112,11 @@ class Bindings:
 
     def forget(self, value: str) -> None:
         """Remove a binding outside the log. Use this only on an offline ledger that no node replicates."""
-        if self.get(value) is not None:
-            self._values.remove(value)
+        self._values.remove(value)
 
     def freeze(self) -> Iterator[bytes]:
         """Capture the state for a snapshot: the position of the sweep, then the bindings."""
-        sweep_shard = bytes(msgpack.packb(self._sweep_shard))
-        values = self._values.freeze()
-        return (piece for part in ([sweep_shard], values) for piece in part)
+        return chain([bytes(msgpack.packb(self._sweep_shard))], self._values.freeze())
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         self._sweep_shard = msgpack.unpackb(pieces[0])

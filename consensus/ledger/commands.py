@@ -60,10 +60,6 @@ class Opcode(enum.IntEnum):
     SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> the amount that the session holds of each total
 
 
-# Every version supports the opcodes up to this one. Version 0.1 has no others, and does not report which ones it has.
-BASELINE_OPCODE_MAX = Opcode.GROUP
-
-
 class Entry(NamedTuple):
     """A decoded Raft entry. The module docstring describes the fields."""
 

@@ -74,10 +74,6 @@ class Executed:
             return None
         return next((outcome for outcome, keys in self._others.items() if key in keys), Outcome.DONE)
 
-    def counts(self) -> dict[Outcome, int]:
-        others = {outcome: len(keys) for outcome, keys in self._others.items()}
-        return {Outcome.DONE: len(self._all) - sum(others.values()), **others}
-
     def tally(self, bounds: Sequence[int]) -> tuple[dict[Outcome, int], list[int]]:
         """Return the count per outcome and the keys not executed, within the ascending ranges `[first, stop, ...]`.
 
@@ -99,7 +95,7 @@ class Executed:
         """Return those of `keys` that have been executed."""
         if len(keys) <= FEW_KEYS:
             return {key for key in keys if key in self._all}
-        return self._all.found(keys)
+        return set(to_list(self._all.common(from_keys(keys))))  # for many keys, 10x faster than `in`
 
     def within(self, keys: KeySet, outcomes: Collection[Outcome] = ()) -> KeySet:
         """Return the executed keys of a set, or only those with one of `outcomes`. Any thread may call this."""

@@ -37,7 +37,7 @@ from quorate.consensus.ledger.claims import Claims
 from quorate.consensus.ledger.commands import CommandRefused, Opcode, encode_ranges
 from quorate.consensus.ledger.executed import Executed, Outcome
 from quorate.consensus.ledger.packed.packed_rows import Row
-from quorate.consensus.ledger.packed.sharded_bitmap import Keys, count, difference, from_ranges, has, to_list
+from quorate.consensus.ledger.packed.sharded_bitmap import Keys, count, difference, from_keys, from_ranges, has, to_list
 from quorate.consensus.ledger.sessions import Sessions
 from quorate.consensus.ledger.table import Context
 
@@ -133,10 +133,10 @@ class Marks:
         # A late report does not apply to the keys that other sessions have claimed.
         taken_over = [claim for claim in claims if claim.session != session] if is_late else []
         overtaken = [claim.key for claim in taken_over]
-        if overtaken:
-            bounds = _ranges_without(bounds, overtaken)
-            claims = [claim for claim in claims if claim.session == session]
         keys = from_ranges(bounds)
+        if overtaken:
+            keys = difference(keys, from_keys(overtaken))
+            claims = [claim for claim in claims if claim.session == session]
         already = self._executed.mark(keys, outcome)
         self._claims.remove_claims(claims)
         self._record_double_effects(
@@ -269,19 +269,3 @@ def _outcome(name: str) -> Outcome:
         return Outcome(name)
     except ValueError:
         raise CommandRefused(f"outcome {name[:40]!r}: use one of {', '.join(Outcome)}") from None
-
-
-def _ranges_without(bounds: list[int], keys: list[int]) -> list[int]:
-    """Return the ranges in `bounds` without `keys`, which must be ascending and lie within those ranges."""
-    remaining: list[int] = []
-    rest = iter(keys)
-    key = next(rest, None)
-    for first, stop in zip(bounds[::2], bounds[1::2], strict=True):
-        while key is not None and key < stop:
-            if first < key:
-                remaining += (first, key)
-            first = key + 1
-            key = next(rest, None)
-        if first < stop:
-            remaining += (first, stop)
-    return remaining

@@ -51,7 +51,7 @@ class Session:
     claims_at_close: int = field(default=0, compare=False)
 
 
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True)
 class Incarnation:
     """The current process of a node, with the node's latest `nonce` and `session`.
 
@@ -65,7 +65,10 @@ class Incarnation:
     proposer: int
     answered_below: int
     answers: dict[int, bytes] = field(default_factory=dict)
-    answer_bytes: int = 0
+    answer_bytes: int = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.answer_bytes = sum(map(len, self.answers.values()))
 
     def keep(self, seq: int, answers: bytes, answered_below: int) -> None:
         """Store the answers of entry `seq`, and discard those below `answered_below` or beyond the limits."""
@@ -228,18 +231,7 @@ class Sessions:
         (next_session, sessions), *incarnations = (
             msgpack.unpackb(piece, strict_map_key=False, use_list=True) for piece in pieces
         )
-        self._incarnations = {
-            node: Incarnation(
-                node=node,
-                nonce=nonce,
-                session=session,
-                proposer=proposer,
-                answered_below=below,
-                answers=answers,
-                answer_bytes=sum(map(len, answers.values())),
-            )
-            for node, nonce, session, proposer, below, answers in incarnations
-        }
+        self._incarnations = {node: Incarnation(node, *fields) for node, *fields in incarnations}
         self._by_proposer = {incarnation.proposer: incarnation for incarnation in self._incarnations.values()}
         self._sessions = {
             number: Session(

@@ -17,6 +17,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterable, MutableMapping
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, Protocol
 
 import pysyncobj.syncobj
@@ -291,20 +292,6 @@ class _LinkTransport(Transport):  # type: ignore[misc]
         self._links.close()
 
 
-class _Poller:
-    """Replaces the library's poller, which it calls at the end of each tick."""
-
-    def __init__(self, poll: Callable[[float], None]) -> None:
-        self.poll = poll
-
-
-class _NoSerializer:
-    """A stub, because `Replica` takes and loads snapshots instead of the library."""
-
-    def __init__(self, *_: Any) -> None:
-        pass
-
-
 def _check_version() -> None:
     """Raise `RuntimeError` unless the installed pysyncobj is exactly the one that the overrides were written for."""
     folder = Path(pysyncobj.syncobj.__file__).parent
@@ -318,5 +305,5 @@ def _replace_globals(journal: Journal, clock: Callable[[], float], receive: Call
     module = pysyncobj.syncobj
     module.monotonicTime, module.PIPE_NOTIFIER_ENABLED = clock, False
     module.createJournal = lambda _path: journal
-    module.createPoller = lambda _kind: _Poller(receive)
-    module.Serializer = _NoSerializer
+    module.createPoller = lambda _kind: SimpleNamespace(poll=receive)  # the library waits in `poll` during each tick
+    module.Serializer = lambda *_: None  # its snapshots use pickle, and are never taken or loaded

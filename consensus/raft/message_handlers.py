@@ -10,6 +10,7 @@ IDs such as A9 refer to entries in docs/develop/consensus.md.
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass
 from typing import Any
 
 from quorate.consensus.raft import messages
@@ -27,26 +28,23 @@ from quorate.consensus.storage.snapshots import Snapshot, SnapshotStore
 LOG = logging.getLogger("quorate.consensus")
 
 
+@dataclass(eq=False)
 class MessageHandlers:
     """Dispatches one node's incoming messages. The caller must stop the node once `fatal_error` is set."""
 
-    def __init__(
-        self,
-        environment: Environment,
-        library: Library,
-        log: DurableLog,
-        campaigns: Campaigns,
-        peers: Peers,
-        replication: Replication,
-        proposals: Proposals,
-        snapshots: SnapshotStore,
-        machine: StateMachine,
-    ) -> None:
-        self._name, self._links, self._clock = environment.node, environment.links, environment.clock
-        self._library, self._log, self._campaigns, self._peers = library, log, campaigns, peers
-        self._replication, self._proposals = replication, proposals
-        self._snapshots, self._machine = snapshots, machine
-        self.fatal_error: BaseException | None = None  # the error that must stop this node
+    _environment: Environment
+    _library: Library
+    _log: DurableLog
+    _campaigns: Campaigns
+    _peers: Peers
+    _replication: Replication
+    _proposals: Proposals
+    _snapshots: SnapshotStore
+    _machine: StateMachine
+    fatal_error: BaseException | None = None  # the error that must stop this node
+
+    def __post_init__(self) -> None:
+        self._name, self._links, self._clock = self._environment.node, self._environment.links, self._environment.clock
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:
         problem = messages.validation_error(message)

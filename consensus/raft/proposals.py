@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from dataclasses import dataclass
 
 from quorate.consensus.raft import membership
 from quorate.consensus.raft.durable_log import DurableLog, is_urgent
@@ -30,21 +31,19 @@ BATCH_WAIT_S = 0.005  # the longest wait for earlier entries to commit, which ca
 HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this leader resumes appending
 
 
+@dataclass(eq=False)
 class Proposals:
     """One node's queue of proposals. Each Raft tick calls `submit`, which empties the queue once it is due."""
 
-    def __init__(
-        self,
-        environment: Environment,
-        library: Library,
-        log: DurableLog,
-        peers: Peers,
-        replication: Replication,
-        machine: StateMachine,
-    ) -> None:
-        self._name, self._links, self._clock = environment.node, environment.links, environment.clock
-        self._library, self._log, self._peers = library, log, peers
-        self._replication, self._machine = replication, machine
+    _environment: Environment
+    _library: Library
+    _log: DurableLog
+    _peers: Peers
+    _replication: Replication
+    _machine: StateMachine
+
+    def __post_init__(self) -> None:
+        self._name, self._links, self._clock = self._environment.node, self._environment.links, self._environment.clock
         self._waiting: deque[tuple[bytes, int | None]] = deque()  # command, and its proposer's applied index
         self._waiting_bytes = 0
         self._hand_over_ends_at = self._appended_at = float("-inf")

@@ -90,26 +90,21 @@ class MessageNumbers:
         self._linked_at[peer] = self.sent
 
 
+@dataclass(eq=False)
 class Replication:
     """The replication state of all followers. `begin` resets it whenever this node becomes the leader."""
 
-    def __init__(
-        self,
-        log: Log,
-        snapshots: SnapshotStore,
-        send: Callable[[str, dict[str, Any]], bool],
-        *,
-        next_index: MutableMapping[Any, int],
-        match_index: MutableMapping[Any, int],
-        chunk_bytes: int = CHUNK_BYTES,
-    ) -> None:
-        self._log, self._snapshots, self._send = log, snapshots, send
-        self.next_index, self.match_index = next_index, match_index
-        self.numbers = MessageNumbers()
-        self._chunk_bytes = chunk_bytes
-        self._transfers: dict[Any, Transfer] = {}
-        self._round_messages: dict[int, dict[str, Any]] = {}  # the appends built since `begin_round`
-        self._caught_up: set[Any] = set()  # followers that have reported on this connection that they have caught up
+    _log: Log
+    _snapshots: SnapshotStore
+    _send: Callable[[str, dict[str, Any]], bool]
+    next_index: MutableMapping[Any, int]
+    match_index: MutableMapping[Any, int]
+    chunk_bytes: int = CHUNK_BYTES
+    numbers: MessageNumbers = field(default_factory=MessageNumbers)
+    _transfers: dict[Any, Transfer] = field(default_factory=dict)
+    _round_messages: dict[int, dict[str, Any]] = field(default_factory=dict)  # the appends built since `begin_round`
+    # The followers that have reported on this connection that they have caught up.
+    _caught_up: set[Any] = field(default_factory=set)
 
     def begin(self) -> None:
         self.numbers.begin()
@@ -232,12 +227,12 @@ class Replication:
             file = self._snapshots.newest_file()
             if file is None:
                 return
-            transfer = self._transfers[node] = Transfer(file, now, self._chunk_bytes)
+            transfer = self._transfers[node] = Transfer(file, now, self.chunk_bytes)
         elif transfer.file.index < first_index(self._log) or transfer.restarts >= REFUSALS_MAX:
             file = self._snapshots.newest_file()
             if file is not None and file.index > transfer.file.index:
                 transfer.file.close()
-                transfer = self._transfers[node] = Transfer(file, now, self._chunk_bytes)
+                transfer = self._transfers[node] = Transfer(file, now, self.chunk_bytes)
         messages = transfer.chunks(now)
         if not messages and heartbeat:
             messages = [transfer.probe()]

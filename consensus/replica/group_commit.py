@@ -68,7 +68,6 @@ class Call:
     is_membership_change: bool = False  # such a call must be alone in its entry
     mergeable: MergeableCommand | None = None  # the same command in a form that can be merged with other calls
     opens_session: bool = False  # only such a call is proposed while the node has no session
-    opcode: int = 0  # set for commands that some members may not support
     ended: bool = False
 
     def finish(self, answer: Any, error: ConsensusError | None) -> None:

@@ -9,9 +9,6 @@ iteration of its event loop, and `_step` runs one.
 Callers put calls into a queue, and the thread passes them to the replica before each tick. Each call ends by its
 deadline. If the thread dies from an error, `on_failure` is called, all calls end, and later calls are refused. Error
 messages refer to all of this as the node's *key service*.
-
-During a rolling upgrade, an older member may not support a newer command. A call with such a command is held back until
-every member has reported its version, so that the replica can either accept or refuse it.
 """
 
 from __future__ import annotations
@@ -22,15 +19,14 @@ import queue
 import random
 import threading
 import time
-from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
 from pathlib import Path
 
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.errors import Refused
 from quorate.consensus.ledger.machine import LedgerMachine
+from quorate.consensus.raft.environment import Environment
 from quorate.consensus.replica.group_commit import CALLS_MAX, Call
 from quorate.consensus.replica.message_queue import MessageQueue
 from quorate.consensus.replica.replica import Replica
@@ -52,7 +48,7 @@ class RaftThread:
     """Runs a `Replica`. The constructor raises if the directory, the port or the certificates cannot be used.
 
     Any thread may read `ledger`, though separate reads may see different states. Other threads may read only simple
-    values from `replica`.
+    values from `replica` and `links`.
 
     `wakeups` wakes the threads whose calls have ended. It does so one after another, so that they do not all compete
     with this thread for the GIL.
@@ -81,10 +77,10 @@ class RaftThread:
         self.failure: BaseException | None = None
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
-        self._awaiting_versions: deque[Call] = deque()  # calls that wait until every member has reported its version
         self._on_change, self._reported_index = on_change, 0
         self._messages = MessageQueue()
         self._woken = False  # whether `_wake` was called since the current step began
+        self._batching: dict[int, bool] = {}  # for each thread inside `batched`, whether it has queued anything
         self._end_reason = ""  # why calls are refused; empty until the thread ends
         self._stopping = threading.Event()
         self._successor: str | None = None  # the target of a leadership transfer in progress
@@ -96,50 +92,34 @@ class RaftThread:
             sync=sync,
             boot_id=BOOT_ID.read_text().strip() if BOOT_ID.exists() else "",
         )
-        try:
-            self._links = SocketLinks(node, cluster=cluster, tls=tls, bind=bind)
-        except BaseException:
-            storage.journal._destroy()  # despite its name, this only flushes and closes the journal
-            raise
         self._background = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
-        try:
+        with contextlib.ExitStack() as unless_started:
+            unless_started.callback(storage.journal._destroy)  # despite its name, this only flushes and closes it
+            self.links = SocketLinks(node, cluster=cluster, tls=tls, bind=bind)
+            unless_started.callback(self.links.close)
             self.replica = Replica(
-                node=node,
-                storage=storage,
-                links=self._links,
-                clock=time.monotonic,
+                Environment(node=node, links=self.links, config=config, clock=time.monotonic, rng=random.Random()),
+                storage,
                 wall=time.time,
-                rng=random.Random(),
                 background=self._background,
-                config=config,
-                ledger=self.ledger,
+                ledger=ledger,
                 sync=sync,
                 on_message=on_message,
             )
-        except BaseException:
-            self._links.close()
-            storage.journal._destroy()
-            raise
+            unless_started.pop_all()
         for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, repair)
         self.replica.raft.before_wait = self._before_wait
         # A joining node knows no members yet, so it dials the given peers.
         if not self.replica.raft.library.members:
             for peer in peers:
-                if peer != node:
-                    self._links.dial(peer)
+                self.links.dial(peer)
         self._thread = threading.Thread(target=self._run, name="raft", daemon=True)
         self._thread.start()
 
     @property
     def session(self) -> int | None:
         return self.replica.session
-
-    @property
-    def certificate_expiry(self) -> datetime | None:
-        """The expiry time of this node's certificate, or `None` without TLS."""
-        identity = self._links.identity
-        return None if identity is None else identity.ends
 
     def call(self, call: Call, call_id: str | None = None) -> None:
         """Queue a call, or with `call_id` repeat one whose outcome is unknown. Any thread may call this.
@@ -148,7 +128,7 @@ class RaftThread:
         """
         if self.failure is not None or self._stopping.is_set():
             call.fail(Refused(f"the key service of {self.node} is not running"))
-        elif self._calls.qsize() + len(self._awaiting_versions) >= CALLS_MAX:
+        elif self._calls.qsize() >= CALLS_MAX:
             call.fail(Refused(f"{CALLS_MAX} calls are already queued for the ledger: slow down and try again"))
         else:
             self._calls.put((call, call_id))
@@ -162,13 +142,23 @@ class RaftThread:
         self._messages.put(peer, data)
         self._wake()
 
-    def peer_protocols(self) -> dict[str, int]:
-        return self._links.protocols()
+    @contextlib.contextmanager
+    def batched(self) -> Iterator[None]:
+        """Wake the Raft thread only at the end of the block, for all that the calling thread queues inside it."""
+        thread = threading.get_ident()
+        self._batching[thread] = False
+        try:
+            yield
+        finally:
+            if self._batching.pop(thread, False):
+                self._wake()
 
     def _wake(self) -> None:
-        if not self._woken:
+        if (thread := threading.get_ident()) in self._batching:
+            self._batching[thread] = True
+        elif not self._woken:
             self._woken = True  # a duplicate wakeup is harmless, and a lost one costs at most STEP_S
-            self._links.wake()
+            self.links.wake()
 
     def hand_over(self, successor: str, timeout_s: float) -> bool:
         """Transfer leadership from another thread. Return false if this node is still the leader after the timeout."""
@@ -183,7 +173,7 @@ class RaftThread:
         """Stop the thread and end all open calls. A leader first transfers its leadership. This is idempotent."""
         self._stopping.set()
         if self._thread.is_alive():
-            self._links.wake()
+            self.links.wake()
             self._thread.join(STOP_WITHIN_S)
 
     def _run(self) -> None:
@@ -218,14 +208,10 @@ class RaftThread:
             call, call_id = self._calls.get_nowait()
             if call_id is not None:
                 self.replica.repeat(call_id, call)
-            elif call.opcode:  # `opcode` is 0 unless an older member may not support the command
-                self._awaiting_versions.append(call)
             else:
                 self.replica.add(call)
-        if self._awaiting_versions:
-            wait_s = self._pass_on_held_calls(wait_s)
         for peer, data in self._messages.take():
-            self._links.send_message(peer, data)
+            self.links.send_message(peer, data)
         self.replica.step(0.0 if self._messages or not self._calls.empty() else wait_s)
         if (self.replica.session is not None) != self.has_session.is_set():
             if self.replica.session is not None:
@@ -240,21 +226,6 @@ class RaftThread:
             self._on_change()
         return self._wakeups.before_wait(wait_s, time.monotonic())
 
-    def _pass_on_held_calls(self, wait_s: float) -> float:
-        """Pass to the replica, in order, the calls that no longer wait for versions or whose deadline has passed.
-
-        Return `wait_s`, shortened so that the thread wakes by the deadline of each call that is still held.
-        """
-        now = time.monotonic()
-        for _ in range(len(self._awaiting_versions)):
-            call = self._awaiting_versions.popleft()
-            if call.deadline > now and self.replica.awaits_versions(call):
-                self._awaiting_versions.append(call)
-                wait_s = min(wait_s, call.deadline - now)
-            else:
-                self.replica.add(call)
-        return wait_s
-
     def _refuse_queued_calls(self) -> None:
         with contextlib.suppress(queue.Empty):
             while True:
@@ -267,7 +238,5 @@ class RaftThread:
         reason = f"the key service of {self.node} has {how}"
         self._end_reason = reason
         self._refuse_queued_calls()
-        while self._awaiting_versions:
-            self._awaiting_versions.popleft().fail(Refused(reason))
         self.replica.calls.end_all(reason)
         self._wakeups.close()

@@ -1,7 +1,6 @@
 """One member of the Raft group. It connects the Raft algorithm, the ledger and this process's calls, without threads.
 
-A *call* is a command for the ledger, with a deadline and a callback, `end`, that receives the answer or the error. Each
-kind of command has a number, its *opcode*.
+A *call* is a command for the ledger, with a deadline and a callback, `end`, that receives the answer or the error.
 
 The thread that owns the replica queues calls with `add`, and runs `step` in a loop. Each step, or *tick*, turns queued
 calls into log entries if a leader is known, advances Raft (`raft_node.py`), and answers the calls whose entries were
@@ -13,26 +12,20 @@ Ticks also do the periodic work:
 - They ping the peers with this node's status, version and state hashes, which reveal a replica that has diverged.
 - They take snapshots and compact the log.
 
-During a rolling upgrade, a member that runs version 0.1 would refuse a newer command that the others apply, and its
-state would diverge. Each ping therefore reports the highest opcode that its sender knows, and a newer command is
-proposed only if every member knows it. This check ends once the ledger requires a peer protocol that the old versions
-do not speak, because such nodes can then no longer connect.
-
-All external dependencies are constructor arguments: the disk (inside `storage`), the connections to peers (`links`),
+All external dependencies are constructor arguments: the disk (inside `storage`), the connections to peers,
 clocks, randomness, and an executor that writes snapshots. The same code therefore runs under `RaftThread` in production
 and deterministically in the simulator.
 """
 
 from __future__ import annotations
 
-import random
 from collections.abc import Callable
 from concurrent.futures import Executor
+from functools import partial
 from typing import Any
 
-from quorate.consensus.config import LedgerConfig
-from quorate.consensus.errors import ConsensusError, DataDirectoryError, NoQuorum, Refused
-from quorate.consensus.ledger.commands import BASELINE_OPCODE_MAX, Opcode
+from quorate.consensus.errors import ConsensusError, DataDirectoryError
+from quorate.consensus.ledger.commands import Opcode
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.raft import messages
 from quorate.consensus.raft.environment import Environment
@@ -46,10 +39,9 @@ from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import REJOIN_ADVICE
 from quorate.consensus.storage.snapshots import Snapshot
-from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL
-from quorate.consensus.transport.links import Links
 
 PING_EVERY_S = 1.0
+NEWEST_OPCODE = int(max(Opcode))  # versions 0.3 and 0.4 treat a peer whose pings lack it as version 0.1
 # A ledger entry starts with a byte for its kind, `REGULAR` or `MEMBERSHIP`. A regular entry has a second byte, which
 # says whether it is urgent, that is, must be flushed immediately.
 REGULAR = REGULAR_URGENT[:1]
@@ -60,30 +52,25 @@ class Replica:
 
     def __init__(
         self,
-        *,
-        node: str,
+        environment: Environment,
         storage: Storage,
-        links: Links,
-        clock: Callable[[], float],
+        *,
         wall: Callable[[], float],
-        rng: random.Random,
         background: Executor,
-        config: LedgerConfig,
         ledger: LedgerMachine | None = None,
         sync: SyncMode = SyncMode.ALWAYS,
         on_message: Callable[[str, bytes], None] = lambda _peer, _data: None,
     ) -> None:
+        node, config, clock = environment.node, environment.config, environment.clock
         self.node, self.config = node, config
         self.ledger = LedgerMachine() if ledger is None else ledger
-        self.calls = GroupCommit(rng.getrandbits(62))  # batches calls; the argument is this process's random ID
+        self.calls = GroupCommit(environment.rng.getrandbits(62))  # the argument is this process's random ID
         self.hashes = StateHashes(node)
         self.lease = OwnLease(config.lease_s)
         self.status = b""  # the application's status, sent to the peers in every ping
-        self.newest_opcode = int(max(Opcode))  # the highest opcode that this version supports
-        self.peer_opcodes: dict[str, int] = {}  # the highest opcode that each peer has reported
         self.peer_status: dict[str, tuple[float, bytes]] = {}  # the time and status of each peer's last ping
         self.round_trips_ms: dict[str, float] = {}
-        self._clock, self._wall_clock, self._links = clock, wall, links
+        self._clock, self._wall_clock, self._links = clock, wall, environment.links
         self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
         self.on_message = on_message
         self._protocol_min = 0
@@ -95,7 +82,6 @@ class Replica:
         snapshot = storage.snapshots.newest()
         if snapshot is not None:
             self._load(snapshot)
-        environment = Environment(node=node, links=links, config=config, clock=clock, rng=rng)
         self.raft = RaftNode(environment, storage, self, start=snapshot, sync=sync)
 
     @property
@@ -103,16 +89,8 @@ class Replica:
         return self.calls.session
 
     def add(self, call: Call) -> None:
-        """Queue a call, or fail it if a member may not support its command."""
-        error = None if call.opcode <= BASELINE_OPCODE_MAX else self._unsupported_error(call.opcode)
-        if error is None:
-            self.calls.add(call)
-        else:
-            call.fail(error)
-
-    def awaits_versions(self, call: Call) -> bool:
-        """Return whether `add` would fail the call only because a member has not reported its version yet."""
-        return call.opcode > BASELINE_OPCODE_MAX and isinstance(self._unsupported_error(call.opcode), NoQuorum)
+        """Queue a call."""
+        self.calls.add(call)
 
     def repeat(self, call_id: str, call: Call) -> None:
         """Resend the entry of the earlier call `call_id`, whose outcome is unknown. `call` receives the answer."""
@@ -149,14 +127,12 @@ class Replica:
 
     def apply(self, command: bytes, index: int, term: int) -> None:
         """Apply a committed entry to the ledger, and answer this process's calls in it."""
-        kind = command[:1]
-        if kind in (REGULAR, MEMBERSHIP):
-            entry = command[2:] if kind == REGULAR else command[1:]  # a regular entry also has an urgency byte
+        if (entry := ledger_entry(command)) is not None:
             applied = self.ledger.apply(entry, term)
             self._exclude_old_peers()
             if applied.proposer == self.calls.proposer:
                 self.calls.answered(applied.seq, applied.answers, self._clock())
-            if kind == MEMBERSHIP:
+            if command.startswith(MEMBERSHIP):
                 self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
         self.hashes.applied(index, self.ledger.hash)
         self.snapshots.applied(len(command))
@@ -187,30 +163,11 @@ class Replica:
             self.round_trips_ms[peer] = (now - message["at"]) * 1000
             return
         self.peer_status[peer] = (now, message["status"])
-        opcode = message.get("opcode")
-        self.peer_opcodes[peer] = opcode if type(opcode) is int else BASELINE_OPCODE_MAX
         for index, state_hash in messages.hashes_of(message):
             self.hashes.record(peer, index, state_hash)
         if type(leader := message.get("leader")) is str and leader:
             self.raft.dial_leader(leader, now)
         self._links.send(peer, {"type": "pong", "at": message["at"]})
-
-    def _unsupported_error(self, opcode: int) -> ConsensusError | None:
-        """Return the reason why this command must not be proposed now, if there is one."""
-        if self._protocol_min >= MESSAGES_PROTOCOL:  # every node with this protocol knows all built-in commands
-            return None
-        members = self.raft.library.members
-        known = {**self.peer_opcodes, self.node: self.newest_opcode}
-        unreported = [member for member in members if member not in known]
-        older = [member for member in members if known.get(member, opcode) < opcode]
-        if older:
-            return Refused(f"{', '.join(older)} runs a version that does not support this command: upgrade it first")
-        if unreported or not members:
-            who = ", ".join(unreported) or "the group"
-            return NoQuorum(
-                f"{who} did not report a version in time, and every member must support this command: start all members"
-            )
-        return None
 
     def _load(self, snapshot: Snapshot) -> None:
         """Load a verified snapshot. Raise `DataDirectoryError` if an incompatible version wrote it."""
@@ -244,11 +201,11 @@ class Replica:
                 self._is_opening_session = True
                 nonce = self.ledger.sessions.next_nonce(self.node)
                 command = [Opcode.OPEN_SESSION, self.node, nonce]
-                self._add_internal_call(command, self._open_callback(now), now, opens_session=True)
+                self._add_internal_call(command, partial(self._session_opened, now), now, opens_session=True)
         elif now >= self._renew_at:
             self._renew_at = now + self.config.lease_s / 4
             session = self.calls.session
-            self._add_internal_call([Opcode.RENEW, session], self._renew_callback(session, now), now)
+            self._add_internal_call([Opcode.RENEW, session], partial(self._session_renewed, session, now), now)
 
     def _add_internal_call(
         self,
@@ -261,27 +218,21 @@ class Replica:
         deadline = now + self.config.lease_s
         self.calls.add_first(Call(command=lambda _: command, end=end, deadline=deadline, opens_session=opens_session))
 
-    def _open_callback(self, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
-        def end(number: Any, error: ConsensusError | None) -> None:
-            self._is_opening_session = False
-            if error is None:
-                self.calls.session = number
-                self.lease.opened(number, sent_at)
-                self._renew_at = float("-inf")
+    def _session_opened(self, sent_at: float, number: Any, error: ConsensusError | None) -> None:
+        self._is_opening_session = False
+        if error is None:
+            self.calls.session = number
+            self.lease.opened(number, sent_at)
+            self._renew_at = float("-inf")
 
-        return end
-
-    def _renew_callback(self, session: int, sent_at: float) -> Callable[[Any, ConsensusError | None], None]:
-        def end(_: Any, error: ConsensusError | None) -> None:
-            if error is None:
-                self.lease.renewed(session, sent_at)
-            elif not self.ledger.sessions.open(session):
-                # The ledger has closed the session. A failed renewal alone, such as a timeout, does not end it.
-                self.lease.lost(session)
-                if self.calls.session == session:
-                    self.calls.session = None
-
-        return end
+    def _session_renewed(self, session: int, sent_at: float, _answer: Any, error: ConsensusError | None) -> None:
+        if error is None:
+            self.lease.renewed(session, sent_at)
+        elif not self.ledger.sessions.open(session):
+            # The ledger has closed the session. A failed renewal alone, such as a timeout, does not end it.
+            self.lease.lost(session)
+            if self.calls.session == session:
+                self.calls.session = None
 
     def _check_leases_and_hashes(self, now: float) -> None:
         """As the leader, close expired sessions. On any node, raise if its state differs from a quorum's."""
@@ -304,8 +255,16 @@ class Replica:
             "at": now,
             "status": self.status,
             "hashes": hashes,
-            "opcode": self.newest_opcode,
+            "opcode": NEWEST_OPCODE,
             "leader": self.raft.library.leader() or "",
         }
         for peer in self.raft.library.connected():
             self._links.send(peer, ping)
+
+
+def ledger_entry(command: bytes) -> bytes | None:
+    """Return the ledger entry inside a Raft log entry, or `None` if it has none."""
+    kind = command[:1]
+    if kind == REGULAR:
+        return command[2:]  # after the bytes for the kind and the urgency
+    return command[1:] if kind == MEMBERSHIP else None

@@ -22,12 +22,10 @@ class StateHashes:
     def __init__(self, node: str) -> None:
         self._node = node
         self._checkpoints: dict[int, dict[str, bytes]] = {}  # index -> node -> hash
-        self.newest: tuple[int, bytes] | None = None
 
     def applied(self, index: int, state_hash: bytes) -> None:
         """Record this node's hash after it has applied entry `index`, if that is a checkpoint."""
         if index % CHECKPOINT_ENTRIES == 0:
-            self.newest = (index, state_hash)
             self.record(self._node, index, state_hash)
 
     def recent(self) -> list[tuple[int, bytes]]:

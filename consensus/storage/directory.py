@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import IO
@@ -127,7 +128,7 @@ def _open(disk: Disk, requested: _Identity, cluster: str, node: str, segment_byt
     must_catch_up = stored.must_catch_up or (defers_flushes and requested.boot_id != stored.boot_id)
     current = replace(stored, sync=requested.sync, boot_id=requested.boot_id, must_catch_up=must_catch_up)
     if current != stored:
-        _replace_identity(disk, reserve, current, cluster, node)
+        reserve.write_or_release(lambda: _write_identity(disk, current, cluster, node))
     for name in (_IDENTITY_NEW_NAME, FIRST_START_NAME):
         if name in disk.names():
             disk.remove(name)
@@ -138,7 +139,7 @@ def _open(disk: Disk, requested: _Identity, cluster: str, node: str, segment_byt
     reserve.restore()
 
     def caught_up() -> None:
-        _replace_identity(disk, reserve, replace(current, must_catch_up=False), cluster, node)
+        reserve.write_or_release(lambda: _write_identity(disk, replace(current, must_catch_up=False), cluster, node))
 
     return Storage(
         journal=journal,
@@ -171,29 +172,16 @@ def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str,
     )
     _, _, segment_file = create_segment(disk, number=1, first_index=1, cluster=cluster, node=node)
     segment_file.close()
-    _replace_identity(disk, Reserve(disk), identity, cluster, node)
-
-
-def _replace_identity(disk: Disk, reserve: Reserve, identity: _Identity, cluster: str, node: str) -> None:
-    """Write the identity file. If the disk is full, delete the reserve and try once more."""
-    try:
-        _write_identity(disk, identity, cluster, node)
-    except OSError as error:
-        if not is_full(error) or not reserve.release():
-            raise
-        _write_identity(disk, identity, cluster, node)
+    Reserve(disk).write_or_release(lambda: _write_identity(disk, identity, cluster, node))
 
 
 def _write_identity(disk: Disk, identity: _Identity, cluster: str, node: str) -> None:
     if _IDENTITY_NEW_NAME in disk.names():
         disk.remove(_IDENTITY_NEW_NAME)
     body = [list(identity.founders), identity.sync.value, identity.boot_id, identity.must_catch_up]
-    file = disk.create(_IDENTITY_NEW_NAME)
-    try:
+    with closing(disk.create(_IDENTITY_NEW_NAME)) as file:
         file.write(encode_header(FileKind.IDENTITY, cluster=cluster, node=node) + encode_body(body))
         file.sync()
-    finally:
-        file.close()
     disk.rename(_IDENTITY_NEW_NAME, IDENTITY_NAME)
     disk.sync_directory()
 

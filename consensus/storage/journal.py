@@ -29,6 +29,7 @@ import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
 from enum import Enum
+from itertools import takewhile
 from typing import overload
 
 from quorate.consensus.storage.disk import Disk, DiskFile, DiskFull, is_full
@@ -43,7 +44,7 @@ from quorate.consensus.storage.records import (
     record_size_bytes,
 )
 from quorate.consensus.storage.reserve import Reserve
-from quorate.consensus.storage.segments import Segment, create_segment, droppable, read_segments
+from quorate.consensus.storage.segments import Segment, create_segment, read_segments
 from quorate.consensus.storage.votes import Vote, VoteSlots
 
 SEGMENT_BYTES_MAX = 2 << 20  # a segment is deleted whole, and until then every start reads it
@@ -169,7 +170,7 @@ class Journal:
 
     def drop_segments_below(self, index: int) -> None:
         """Delete the oldest segments that contain only entries below `index`. Errors are as for `sync`."""
-        dropped = list(droppable(self._segments, index))
+        dropped = list(takewhile(lambda segment: segment.last_index < index, self._segments[:-1]))  # never the newest
         if not dropped:
             return
         with self._handling_errors():
@@ -323,12 +324,7 @@ class Journal:
 
     def _write_slots(self, vote: Vote) -> None:
         """Write the vote slots. If the disk is full, delete the reserve and try once more."""
-        try:
-            self._slots.write(vote)
-        except OSError as error:
-            if not is_full(error) or not self._reserve.release():
-                raise
-            self._slots.write(vote)
+        self._reserve.write_or_release(lambda: self._slots.write(vote))
 
     @contextlib.contextmanager
     def _handling_errors(self) -> Iterator[None]:

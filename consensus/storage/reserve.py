@@ -5,6 +5,9 @@ A Raft node must write a few small files to start or to vote, even when its log 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from contextlib import closing
+
 from quorate.consensus.storage.disk import Disk, is_full
 
 RESERVE_NAME = "reserve"
@@ -19,6 +22,15 @@ class Reserve:
         self._disk = disk
         self._present = RESERVE_NAME in disk.names() and disk.size_bytes(RESERVE_NAME) == RESERVE_BYTES
         self._calls_until_retry = 0
+
+    def write_or_release(self, write: Callable[[], None]) -> None:
+        """Call `write`. If the disk is full, release the reserve and call it once more."""
+        try:
+            write()
+        except OSError as error:
+            if not is_full(error) or not self.release():
+                raise
+            write()
 
     def release(self) -> bool:
         """Delete the file to free its space. Return false if it was already gone."""
@@ -39,12 +51,9 @@ class Reserve:
         if RESERVE_NAME in self._disk.names():
             self._disk.remove(RESERVE_NAME)
         try:
-            file = self._disk.create(RESERVE_NAME)
-            try:
+            with closing(self._disk.create(RESERVE_NAME)) as file:
                 file.write(bytes(RESERVE_BYTES))
                 file.sync()
-            finally:
-                file.close()
             self._disk.sync_directory()
         except OSError as error:
             if not is_full(error):

@@ -14,7 +14,7 @@ and its predecessor is complete, so it is removed.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass
 
 from quorate.consensus.errors import DataDirectoryError
@@ -168,11 +168,8 @@ def _read_segment(
 
 
 def _truncate_torn_write(disk: Disk, name: str, good_bytes: int, size: int, repairs: list[str]) -> None:
-    file = disk.open(name)
-    try:
+    with closing(disk.open(name)) as file:
         file.truncate(good_bytes)
-    finally:
-        file.close()
     repairs.append(
         f"{name}: truncated a torn write of {size - good_bytes} bytes at byte {good_bytes}; the data had not been "
         "acknowledged"
@@ -181,11 +178,3 @@ def _truncate_torn_write(disk: Disk, name: str, good_bytes: int, size: int, repa
 
 def _damage(name: str, offset: int, why: str) -> DataDirectoryError:
     return DataDirectoryError(f"{name} is damaged at byte {offset} ({why}): {REJOIN_ADVICE}")
-
-
-def droppable(segments: list[Segment], index: int) -> Iterator[Segment]:
-    """Yield the oldest segments that contain only entries below `index`, but never the newest segment."""
-    for segment in segments[:-1]:
-        if segment.last_index >= index:
-            return
-        yield segment

@@ -41,6 +41,8 @@ _HEAD = "head"
 _NAME = re.compile(r"snapshot-(\d{20})-(\d{20})")
 _TEMPORARY = re.compile(r"snapshot-(writing|receiving)-\d+\.tmp")
 
+Install = Callable[[str, LogEntry], None]  # renames a temporary file, given its name and the snapshot's last entry
+
 
 def is_snapshot(name: str) -> bool:
     return _NAME.fullmatch(name) is not None
@@ -118,7 +120,7 @@ class SnapshotStore:
 
     def writer(self, head: SnapshotHead) -> SnapshotWriter:
         header = encode_header(FileKind.SNAPSHOT, cluster=self._cluster, node=self._node)
-        return SnapshotWriter(self._disk, self._next_temporary("writing"), header, head, self._install)
+        return SnapshotWriter(self._next_temporary("writing"), header, head, self._install)
 
     def newest_file(self) -> SnapshotFile | None:
         """Return the newest snapshot for sending. It is not deleted until the caller closes it.
@@ -147,9 +149,8 @@ class SnapshotStore:
         if self._receiver is None or self._receiver.wanted != wanted or self._receiver.ended:
             if self._receiver is not None:
                 self._receiver.abort()
-            self._receiver = SnapshotReceiver(
-                self._disk, self._next_temporary("receiving"), wanted, self._cluster, self._install
-            )
+            file = self._next_temporary("receiving")
+            self._receiver = SnapshotReceiver(self._disk, file, wanted, self._cluster, self._install)
         return self._receiver
 
     # -- internals
@@ -157,10 +158,11 @@ class SnapshotStore:
     def _names(self) -> list[str]:
         return sorted(name for name in self._disk.names() if is_snapshot(name) and name not in self._corrupt)
 
-    def _next_temporary(self, purpose: str) -> str:
+    def _next_temporary(self, purpose: str) -> TemporaryFile:
         with self._lock:
             self._temporary += 1
-            return f"snapshot-{purpose}-{self._temporary}.tmp"
+            name = f"snapshot-{purpose}-{self._temporary}.tmp"
+        return TemporaryFile(self._disk, name)
 
     def _install(self, temporary: str, last: LogEntry) -> None:
         """Give a complete snapshot its final name, and delete the corrupt and outdated ones."""
@@ -192,12 +194,9 @@ class SnapshotStore:
 class SnapshotWriter:
     """Writes a snapshot from one thread at a time. Any `OSError` removes the file, and later sections are ignored."""
 
-    def __init__(
-        self, disk: Disk, name: str, header: bytes, head: SnapshotHead, install: Callable[[str, LogEntry], None]
-    ) -> None:
-        self._head, self._install = head, install
+    def __init__(self, file: TemporaryFile, header: bytes, head: SnapshotHead, install: Install) -> None:
+        self._file, self._head, self._install = file, head, install
         self._hash = hashlib.sha256()
-        self._file = TemporaryFile(disk, name)
         self._append(header)
         body = bytes(msgpack.packb([list(head.last), list(head.before), list(head.members)]))
         self.write_section(_HEAD, body)
@@ -259,20 +258,15 @@ class SnapshotFile:
             self._unpin(self.name)
 
 
+@dataclass(eq=False)
 class SnapshotReceiver:
     """Receives a snapshot in chunks. `offset` counts the bytes received, and survives a reconnect but not a restart."""
 
-    def __init__(
-        self,
-        disk: Disk,
-        name: str,
-        wanted: tuple[int, int, int, bytes],
-        cluster: str,
-        install: Callable[[str, LogEntry], None],
-    ) -> None:
-        self.wanted = wanted  # index, term, size in bytes and SHA-256
-        self._disk, self._cluster, self._install = disk, cluster, install
-        self._file = TemporaryFile(disk, name)
+    _disk: Disk
+    _file: TemporaryFile
+    wanted: tuple[int, int, int, bytes]  # index, term, size in bytes and SHA-256
+    _cluster: str
+    _install: Install
 
     @property
     def offset(self) -> int:

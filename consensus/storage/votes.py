@@ -16,6 +16,7 @@ true or unreadable, and an unreadable mark is ignored.
 
 from __future__ import annotations
 
+from contextlib import closing
 from dataclasses import dataclass, replace
 
 from quorate.consensus.errors import DataDirectoryError
@@ -50,12 +51,9 @@ def create_slots(disk: Disk, vote: Vote, *, cluster: str, node: str) -> None:
     """Create and flush both slots. The caller must flush the directory."""
     header = _header(cluster, node)
     for name in SLOT_NAMES:
-        file = disk.create(name)
-        try:
+        with closing(disk.create(name)) as file:
             file.write(header + _encode(1, vote))
             file.sync()
-        finally:
-            file.close()
 
 
 class VoteSlots:

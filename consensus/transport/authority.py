@@ -79,10 +79,7 @@ def make_authority(directory: Path, *, overwrite: bool = False, days: float = CA
         .add_extension(_usage(signs_certificates=True), critical=True)
         .sign(key, hashes.SHA256())
     )
-    _write_pair(certificate_path, certificate, key_path, key)
-    return MadeCertificate(
-        certificate=certificate_path, key=key_path, expires=certificate.not_valid_after_utc, replaced=replaced
-    )
+    return _write_pair(certificate_path, certificate, key_path, key, replaced=replaced)
 
 
 def make_node_certificate(
@@ -168,10 +165,7 @@ def _make_signed(
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
         .sign(authority_key, hashes.SHA256())
     )
-    _write_pair(files.certificate, certificate, files.key, key)
-    return MadeCertificate(
-        certificate=files.certificate, key=files.key, expires=certificate.not_valid_after_utc, replaced=replaced
-    )
+    return _write_pair(files.certificate, certificate, files.key, key, replaced=replaced)
 
 
 def _builder(
@@ -267,15 +261,16 @@ def _check_absent(paths: tuple[Path, ...], overwrite: bool, warning: str) -> boo
 
 
 def _write_pair(
-    certificate_path: Path, certificate: x509.Certificate, key_path: Path, key: ec.EllipticCurvePrivateKey
-) -> None:
+    path: Path, certificate: x509.Certificate, key_path: Path, key: ec.EllipticCurvePrivateKey, *, replaced: bool
+) -> MadeCertificate:
     key_bytes = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     try:
-        certificate_path.parent.mkdir(parents=True, exist_ok=True)
+        path.parent.mkdir(parents=True, exist_ok=True)
         _write(key_path, key_bytes, 0o600)
-        _write(certificate_path, certificate.public_bytes(Encoding.PEM), 0o644)
+        _write(path, certificate.public_bytes(Encoding.PEM), 0o644)
     except OSError as error:
         raise CertificateError(f"{error.filename or key_path} cannot be written: {error.strerror}") from None
+    return MadeCertificate(certificate=path, key=key_path, expires=certificate.not_valid_after_utc, replaced=replaced)
 
 
 def _write(path: Path, data: bytes, mode: int) -> None:

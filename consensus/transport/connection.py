@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import selectors
+from dataclasses import KW_ONLY, dataclass, field
 
 from quorate.consensus.transport.frames import FrameReader
 from quorate.consensus.transport.stream import Stream
@@ -30,35 +31,21 @@ class ConnectionState(enum.Enum):
     CLOSED = "closed"
 
 
+@dataclass(slots=True, eq=False)
 class Connection:
     """The state of one socket. `host` is the remote IP address, and `peer` is the remote node's `host:port`."""
 
-    __slots__ = (
-        "deadline",
-        "host",
-        "is_outgoing",
-        "peer",
-        "protocol",
-        "reader",
-        "received_at",
-        "registered_events",
-        "state",
-        "stream",
-    )
-
-    def __init__(
-        self, stream: Stream, *, state: ConnectionState, host: str, peer: str, is_outgoing: bool, deadline: float
-    ) -> None:
-        self.stream = stream
-        self.state = state
-        self.host = host
-        self.peer = peer  # empty until an incoming connection has identified itself
-        self.is_outgoing = is_outgoing
-        self.deadline = deadline  # for completing the handshake, or for closing a refused connection
-        self.received_at: float | None = None
-        self.protocol = 0  # agreed in the handshake
-        self.reader = FrameReader()
-        self.registered_events = 0
+    stream: Stream
+    _: KW_ONLY
+    state: ConnectionState
+    host: str
+    peer: str = ""  # empty until an incoming connection has identified itself
+    is_outgoing: bool = False
+    deadline: float  # for completing the handshake, or for closing a refused connection
+    received_at: float | None = None
+    protocol: int = 0  # agreed in the handshake
+    reader: FrameReader = field(default_factory=FrameReader)
+    registered_events: int = 0
 
     @property
     def who(self) -> str:

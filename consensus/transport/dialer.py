@@ -13,7 +13,7 @@ import os
 import selectors
 import socket
 from collections.abc import Callable, Container
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.listener import prepare
@@ -49,26 +49,21 @@ class RedialTimer:
         self.next_at = max(self.next_at, now if self.eager else now + DIAL_DELAY_S)
 
 
+@dataclass(eq=False)
 class Dialer:
     """Dials peers, with at most one attempt per peer at a time.
 
-    When an attempt fails and the peer has no further address to try, the callback `failed(peer, reason)` is called.
+    When an attempt fails and the peer has no further address to try, `_on_failure(peer, reason)` is called.
     """
 
-    def __init__(
-        self,
-        own: str,
-        *,
-        selector: selectors.BaseSelector,
-        resolver: Resolver,
-        identity: TlsIdentity | None,
-        failed: Callable[[str, str], None],
-    ) -> None:
-        self._own, self._selector, self._resolver, self._identity = own, selector, resolver, identity
-        self._on_failure = failed
-        self._timers: dict[str, RedialTimer] = {}
-        self._untried: dict[str, list[SocketAddress]] = {}
-        self.open: dict[str, Connection] = {}  # the attempt in progress for each peer
+    _own: str
+    _selector: selectors.BaseSelector
+    _resolver: Resolver
+    _identity: TlsIdentity | None
+    _on_failure: Callable[[str, str], None]
+    _timers: dict[str, RedialTimer] = field(default_factory=dict)
+    _untried: dict[str, list[SocketAddress]] = field(default_factory=dict)
+    open: dict[str, Connection] = field(default_factory=dict)  # the attempt in progress for each peer
 
     def dial(self, peer: str, now: float) -> None:
         """Dial `peer` from now on whenever there is no link to it. `start_due_attempts` makes the attempts."""
@@ -168,7 +163,7 @@ class Dialer:
             code = sock.connect_ex(address)
             if code not in (0, errno.EINPROGRESS):
                 raise OSError(code, os.strerror(code))
-            cipher = None if self._identity is None else Cipher(self._identity.client, is_server=False)
+            cipher = None if self._identity is None else Cipher(self._identity.contexts.client, is_server=False)
         except BaseException:
             sock.close()
             raise

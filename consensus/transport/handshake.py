@@ -16,13 +16,13 @@ from __future__ import annotations
 import enum
 from collections.abc import Collection
 from dataclasses import asdict, dataclass
+from operator import attrgetter
 from typing import Any
 
 from quorate.consensus.transport.frames import FrameError
 
-PROTOCOL_MIN = 1
+PROTOCOL_MIN = 2  # older nodes lack application messages and some built-in commands, so their state would diverge
 PROTOCOL_MAX = 4  # Quorate 0.1 and 0.2 speak protocol 1, 0.3 speaks protocol 2, and 0.4 speaks protocol 3
-MESSAGES_PROTOCOL = 2  # from this protocol on, nodes accept application messages and know all built-in commands
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255
 DETAIL_CHARACTERS_MAX = 300
@@ -183,7 +183,7 @@ def _other_version(own: Identity, peer: Identity) -> Refusal:
     if choose_protocol(own, peer) is None:
         detail = (
             f"node {own.node} speaks protocol {own.protocol_min} to {own.protocol_max}, {peer.node} "
-            f"{peer.protocol_min} to {peer.protocol_max}: upgrade {min(own, peer, key=_newest).node}, "
+            f"{peer.protocol_min} to {peer.protocol_max}: upgrade {min(own, peer, key=attrgetter('protocol_max')).node}, "
             "one version at a time"
         )
         return Refusal(reason=Reason.PROTOCOL, detail=detail[:DETAIL_CHARACTERS_MAX])
@@ -192,10 +192,6 @@ def _other_version(own: Identity, peer: Identity) -> Refusal:
         "compatible, so upgrade one version at a time"
     )
     return Refusal(reason=Reason.FORMAT, detail=detail[:DETAIL_CHARACTERS_MAX])
-
-
-def _newest(identity: Identity) -> int:
-    return identity.protocol_max
 
 
 def _identity_from_map(message: dict[str, Any]) -> Identity:

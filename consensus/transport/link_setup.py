@@ -17,7 +17,7 @@ import socket
 import ssl
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from quorate.consensus.transport.certificates import describe_tls_error
 from quorate.consensus.transport.connection import Connection, ConnectionState
@@ -52,35 +52,31 @@ TLS_PREFIX = b"\x16\x03"  # the first bytes of a TLS handshake
 _log = logging.getLogger(__name__)
 
 
+@dataclass(eq=False)
 class LinkSetup:
     """Manages connections until they are linked. No method blocks.
 
-    `links` is the caller's mapping of the current links, which this class only reads. `own` describes this node in
-    handshakes, and `tls` has its TLS contexts, or is `None` without TLS.
+    `_links` is the caller's mapping of the current links, which this class only reads. `_own` describes this node in
+    handshakes, and `_tls` has its TLS contexts, or is `None` without TLS.
     """
 
-    def __init__(
-        self,
-        own: Identity,
-        listener: Listener,
-        *,
-        selector: selectors.BaseSelector,
-        resolver: Resolver,
-        links: Mapping[str, Connection],
-        buffer: memoryview,
-        tls: TlsIdentity | None,
-    ) -> None:
-        self._own, self._listener = own, listener
-        self._selector, self._links, self._buffer = selector, links, buffer
-        self._tls = tls
-        self.dialer = Dialer(own.node, selector=selector, resolver=resolver, identity=tls, failed=self._log_unreachable)
+    _own: Identity
+    _listener: Listener
+    _selector: selectors.BaseSelector
+    _resolver: Resolver
+    _links: Mapping[str, Connection]
+    _buffer: memoryview
+    _tls: TlsIdentity | None
+
+    def __post_init__(self) -> None:
+        self.dialer = Dialer(self._own.node, self._selector, self._resolver, self._tls, self._log_unreachable)
         self._writer = FrameWriter()
         self._log_limit = LogLimiter()
         self._now = 0.0
         self._accept_at: float | None = None  # set while accepting is paused
         self._welcomed: dict[str, Connection] = {}  # by peer: incoming connections that await the confirmation
         self._unidentified: dict[Connection, None] = {}  # incoming connections without a link, oldest first
-        selector.register(listener.sock, selectors.EVENT_READ)
+        self._selector.register(self._listener.sock, selectors.EVENT_READ)
 
     def log_problem(self, who: str, reason: Reason, detail: str) -> None:
         if self._log_limit.should_log(who, reason.value, self._now):
@@ -88,7 +84,7 @@ class LinkSetup:
 
     def require(self, protocol: int) -> None:
         """Refuse peers that do not speak this protocol version, including those whose handshake is in progress."""
-        self._own = replace(self._own, protocol_min=protocol)
+        self._own = replace(self._own, protocol_min=max(protocol, self._own.protocol_min))
         for connection in [other for other in self._welcomed.values() if other.protocol < protocol]:
             self._close(connection)
 
@@ -117,15 +113,9 @@ class LinkSetup:
             sock, host = accepted
             if len(self._unidentified) >= UNIDENTIFIED_MAX:
                 self._evict_one()
-            cipher = None if self._tls is None else Cipher(self._tls.server, is_server=True)
-            connection = Connection(
-                Stream(sock, cipher),
-                state=ConnectionState.GREETING if cipher is None else ConnectionState.SECURING,
-                host=host,
-                peer="",
-                is_outgoing=False,
-                deadline=now + HANDSHAKE_S,
-            )
+            cipher = None if self._tls is None else Cipher(self._tls.contexts.server, is_server=True)
+            state = ConnectionState.GREETING if cipher is None else ConnectionState.SECURING
+            connection = Connection(Stream(sock, cipher), state=state, host=host, deadline=now + HANDSHAKE_S)
             self._unidentified[connection] = None
             connection.watch(self._selector)
 

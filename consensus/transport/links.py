@@ -20,7 +20,7 @@ from typing import Any, Protocol
 from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.frames import FRAME_BYTES_MAX, FrameError, FrameWriter
-from quorate.consensus.transport.handshake import MESSAGES_PROTOCOL, Identity, Reason
+from quorate.consensus.transport.handshake import Identity, Reason
 from quorate.consensus.transport.link_setup import LinkSetup
 from quorate.consensus.transport.listener import Listener
 from quorate.consensus.transport.resolver import Resolver
@@ -123,14 +123,9 @@ class SocketLinks:
         self._links: dict[str, Connection] = {}
         self._events: list[LinkEvent] = []
         self._resolver = Resolver(clock, self._on_resolved)
+        own = Identity(cluster=cluster, node=listen)
         self._setup = LinkSetup(
-            Identity(cluster=cluster, node=listen),
-            self._listener,
-            selector=self._selector,
-            resolver=self._resolver,
-            links=self._links,
-            buffer=self._buffer,
-            tls=self.identity,
+            own, self._listener, self._selector, self._resolver, self._links, self._buffer, self.identity
         )
 
     def send(self, peer: str, message: dict[str, Any]) -> bool:
@@ -152,10 +147,10 @@ class SocketLinks:
     def send_message(self, peer: str, data: bytes) -> None:
         """Send a message of the application, as opposed to one of Raft.
 
-        It is dropped if the link is missing or congested, or if the peer's version is too old.
+        It is dropped if the link is missing or congested.
         """
         link = self._links.get(peer)
-        if link and link.protocol >= MESSAGES_PROTOCOL and link.stream.unsent_bytes < MESSAGE_BACKLOG_BYTES:
+        if link and link.stream.unsent_bytes < MESSAGE_BACKLOG_BYTES:
             self.send(peer, {"type": "message", "data": data})
 
     def protocols(self) -> dict[str, int]:

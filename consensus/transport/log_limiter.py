@@ -15,16 +15,14 @@ LINES_WITHIN_S = 60.0
 
 
 class LogLimiter:
-    """Decides which connection problems to log. `problem_count` is the number of all problems, logged or not."""
+    """Decides which connection problems to log."""
 
     def __init__(self) -> None:
-        self.problem_count = 0
         self._logged_at: OrderedDict[tuple[str, str], float] = OrderedDict()
         self._lines_at: deque[float] = deque()
 
     def should_log(self, who: str, reason: str, now: float) -> bool:
         """Count a problem with the peer or host `who`, and return whether to log it."""
-        self.problem_count += 1
         logged_at = self._logged_at.get((who, reason))
         if logged_at is not None and now - logged_at < REPEAT_AFTER_S:
             return False

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import ssl
 from datetime import UTC, datetime, timedelta
 
 from quorate.consensus.errors import CertificateError
@@ -25,23 +24,16 @@ class TlsIdentity:
     """This node's current TLS contexts. The constructor raises `CertificateError` if the files are unusable.
 
     Only the Raft thread may use it, except that any thread may read `ends`, the certificate's expiry time.
+    `contexts` is for new connections, and is replaced when the files are renewed.
     """
 
     def __init__(self, files: TlsFiles, node: str, now: float) -> None:
         self._files, self._node = files, node
-        self._contexts = tls_contexts(files, node)
+        self.contexts = tls_contexts(files, node)
         self._last_contents = files.contents()
         self.ends = load_certificate(files.certificate, "").not_valid_after_utc
         self._check_at, self._warn_at = now, now
         self.check_files(now)
-
-    @property
-    def server(self) -> ssl.SSLContext:
-        return self._contexts.server
-
-    @property
-    def client(self) -> ssl.SSLContext:
-        return self._contexts.client
 
     def check_files(self, now: float) -> None:
         """Reload changed files and warn about a near expiry. This acts at most once per `CHECK_EVERY_S`."""
@@ -64,7 +56,7 @@ class TlsIdentity:
 
     def _reload(self) -> None:
         try:
-            self._contexts = tls_contexts(self._files, self._node)
+            self.contexts = tls_contexts(self._files, self._node)
             self.ends = load_certificate(self._files.certificate, "").not_valid_after_utc
         except CertificateError as error:
             _log.warning("certificate_not_renewed: %s; still using the old certificate", error)

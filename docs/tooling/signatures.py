@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from griffe import Attribute, Class, Expr, ExprName, Function, Object, Parameter, ParameterKind
+from griffe import Attribute, Class, Expr, ExprCall, ExprName, Function, Object, Parameter, ParameterKind
 
 from docs.tooling.markdown import WIDTH
 from docs.tooling.public_api import (
@@ -92,6 +92,8 @@ def _assignment(obj: Attribute) -> str:
 
 def _value(value: str | Expr) -> str:
     """Return the source of a value, in which a named constant is replaced with its definition."""
+    if isinstance(value, ExprCall) and str(value.function) == "option":  # a field with its default and help text
+        return _value(value.arguments[0])
     if isinstance(value, ExprName):
         constant = find(value.canonical_path)
         if isinstance(constant, Attribute) and constant.value is not None:

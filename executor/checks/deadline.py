@@ -9,7 +9,6 @@ from __future__ import annotations
 import socket
 import threading
 from contextlib import ExitStack, suppress
-from types import TracebackType
 
 
 class Deadline:
@@ -27,9 +26,7 @@ class Deadline:
         self._timer.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._timer.cancel()
         with self._lock:
             for each in self._sockets:

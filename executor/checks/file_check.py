@@ -113,16 +113,8 @@ class FileCheck:
         final = self.path(context)
         if final.exists():
             raise AlreadyMarked(f"{final} already exists")
-        temporary = _temporary_path(final, context.attempt)
-        try:
-            # Attempt numbers are unique, so no other attempt writes to this file.
-            with temporary.open("wb") as file:
-                yield file
-                file.flush()
-                os.fsync(file.fileno())
-            _link(temporary, final)
-        finally:
-            temporary.unlink(missing_ok=True)
+        with _new_file(final, context.attempt) as file:
+            yield file
         # Remove the temporary files that crashed earlier attempts have left behind.
         for attempt in range(max(1, context.attempt - ATTEMPTS_CLEANED_MAX), context.attempt):
             _temporary_path(final, attempt).unlink(missing_ok=True)
@@ -208,15 +200,22 @@ class FileCheck:
 
     def _create_exclusively(self, context: Context, target: Path) -> None:
         """Create `target` with this attempt's number in it, or raise `AlreadyMarked` if it exists."""
-        temporary = _temporary_path(target, context.attempt)
-        try:
-            with temporary.open("w") as file:
-                file.write(_marker_text(context))
-                file.flush()
-                os.fsync(file.fileno())
-            _link(temporary, target)
-        finally:
-            temporary.unlink(missing_ok=True)
+        with _new_file(target, context.attempt) as file:
+            file.write(_marker_text(context).encode())
+
+
+@contextmanager
+def _new_file(target: Path, attempt: int) -> Iterator[BinaryIO]:
+    """Yield a temporary file, then flush it and link it to `target`. Raises `AlreadyMarked` if `target` exists."""
+    temporary = _temporary_path(target, attempt)  # attempt numbers are unique, so no other attempt writes to it
+    try:
+        with temporary.open("wb") as file:
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+        _link(temporary, target)
+    finally:
+        temporary.unlink(missing_ok=True)
 
 
 def _marker_text(context: Context) -> str:

@@ -6,6 +6,7 @@ import http.client
 import ssl
 import urllib.request
 from collections.abc import Callable, Collection, Mapping
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -132,10 +133,7 @@ class HttpCheck:
         """
         status_headers = self._headers() if callable(self._headers) else self._headers or {}
         # Mask each header value in error messages, and also the token by itself in a value like "Bearer TOKEN".
-        secrets = [
-            *status_headers.values(),
-            *(token for value in status_headers.values() for token in value.split()[1:]),
-        ]
+        secrets = [secret for value in status_headers.values() for secret in (value, *value.split()[1:])]
         url = self._url.replace(_PLACEHOLDER, self.idempotency_key(context))
         request = urllib.request.Request(url, headers=dict(status_headers))
         with Deadline(self._timeout_s) as deadline:
@@ -162,12 +160,8 @@ class HttpCheck:
             except Exception as error:  # `read` is user code
                 return unknown(f"read() failed on status {status} of {self._display_url}", error)
             return CheckResult(answer, without_secrets(why or f"{self._display_url} answered {status}"))
-        answer = Answer.UNKNOWN
-        if status in self._done:
-            answer = Answer.DONE
-        elif status in self._not_done:
-            answer = Answer.NOT_DONE
-        return CheckResult(answer, f"{self._display_url} answered {status}")
+        answers = dict.fromkeys(self._done, Answer.DONE) | dict.fromkeys(self._not_done, Answer.NOT_DONE)
+        return CheckResult(answers.get(status, Answer.UNKNOWN), f"{self._display_url} answered {status}")
 
     def _timed_out(self) -> CheckResult:
         return CheckResult(Answer.UNKNOWN, f"{self._display_url} did not answer within {self._timeout_s:g} s")
@@ -204,22 +198,16 @@ class _DeadlineHandler(urllib.request.HTTPHandler):
         self._tls = tls
 
     def http_open(self, request: urllib.request.Request) -> Any:
-        return self.do_open(self._plain, request)
+        return self.do_open(partial(self._connect, http.client.HTTPConnection), request)
 
     def https_open(self, request: urllib.request.Request) -> Any:
-        return self.do_open(self._secure, request)
+        tls = self._tls or ssl.create_default_context()
+        return self.do_open(partial(self._connect, http.client.HTTPSConnection, context=tls), request)
 
     https_request = urllib.request.HTTPHandler.http_request
 
-    def _plain(self, host: str, **options: Any) -> http.client.HTTPConnection:
-        return _with_deadline(http.client.HTTPConnection(host, **options), self._deadline)
-
-    def _secure(self, host: str, **options: Any) -> http.client.HTTPConnection:
-        tls = self._tls or ssl.create_default_context()
-        return _with_deadline(http.client.HTTPSConnection(host, context=tls, **options), self._deadline)
-
-
-def _with_deadline(connection: http.client.HTTPConnection, deadline: Deadline) -> http.client.HTTPConnection:
-    """Make the connection open its socket through the deadline."""
-    connection._create_connection = deadline.connect  # type: ignore[attr-defined]
-    return connection
+    def _connect(self, kind: type[http.client.HTTPConnection], host: str, **options: Any) -> Any:
+        """Return a connection that opens its socket through the deadline."""
+        connection = kind(host, **options)
+        connection._create_connection = self._deadline.connect  # type: ignore[attr-defined]
+        return connection

@@ -26,6 +26,7 @@ class Callbacks:
         progress: Receives the progress reports of running handlers.
         capacity: Called when the executor may be able to start more tasks than before.
         output: Receives `(key, text)` with what running tasks have printed so far.
+        costs: Receives `(seq, cost)` for the costs that tasks have corrected, before their outcomes.
     """
 
     outcomes: Callable[[list[Outcome]], None]
@@ -35,11 +36,12 @@ class Callbacks:
     progress: Callable[[list[Progress]], None] | None
     capacity: Callable[[], None] | None = None
     output: Callable[[list[tuple[int, str]]], None] | None = None
+    costs: Callable[[list[tuple[int, int]]], None] | None = None
 
 
 def call_back(callback: Callable[[list[Any]], None] | None, values: list[Any]) -> None:
-    """Call a callback and log any exception, so that the other callbacks still run."""
-    if callback is not None:
+    """Call a callback if there are values, and log any exception, so that the other callbacks still run."""
+    if values and callback is not None:
         try:
             callback(values)
         except Exception:

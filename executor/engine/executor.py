@@ -84,6 +84,7 @@ class Executor:
         on_labels: Called with new or changed labels. A label is the lane that measurements have chosen for a handler.
         on_progress: Called with the reports that handlers make through `Context.progress`.
         on_output: Called up to twice per second with `(key, text)` pairs: the end of what running tasks have printed.
+        on_costs: Called with `(seq, cost)` for each task that has used `Context.correct_cost`, before its outcome.
         on_capacity: Called when `capacity` may have grown, other than through a reported outcome. If you set it, the
             executor assumes that you keep the backlog and offer only as many tasks as `capacity` allows. An offered
             task that cannot start soon, for example because its handler was paused or turned out to be slow, then ends
@@ -118,6 +119,7 @@ class Executor:
         on_labels: Callable[[list[Label]], None] | None = None,
         on_progress: Callable[[list[Progress]], None] | None = None,
         on_output: Callable[[list[tuple[int, str]]], None] | None = None,
+        on_costs: Callable[[list[tuple[int, int]]], None] | None = None,
         on_capacity: Callable[[], None] | None = None,
         limits: Limits | None = None,
         guarantee: Guarantee = Guarantee.AT_LEAST_ONCE,
@@ -151,6 +153,7 @@ class Executor:
                 labels=on_labels,
                 progress=on_progress,
                 output=on_output,
+                costs=on_costs,
                 capacity=on_capacity,
             ),
             workers=max(WORKERS_MIN, cores) if workers is None else workers,
@@ -166,9 +169,7 @@ class Executor:
         self._is_started = False
         self._listeners: list[WorkerListener] = []
         self._remote_workers: RemoteWorkers | None = None
-        self._submitted = SubmittedRuns(
-            self._intake, self.handlers, guarantee=guarantee, add=self._add_function, cancel=self.cancel
-        )
+        self._submitted = SubmittedRuns(self._intake, self.handlers, guarantee, self._add_function, self.cancel)
 
     def start(self, timeout_s: float = 30.0) -> None:
         """Start the worker processes, and wait until every source has loaded or failed.

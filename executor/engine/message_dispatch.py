@@ -16,6 +16,7 @@ from quorate.executor.running.runners.messages import (
     AbandonedStopped,
     Heartbeat,
     RunnerMessage,
+    TaskCost,
     TaskProgress,
     TasksAbandoned,
     TasksDone,
@@ -36,10 +37,11 @@ WHY_RETIRED = "an interrupted task did not stop, and killing its process is the 
 
 
 class MessageDispatch:
-    """Dispatches runner messages. `progress` collects progress reports until the executor's main loop takes them."""
+    """Dispatches runner messages. `progress` and `costs` collect reports until the main loop takes them."""
 
     def __init__(self, scheduler: Scheduler, outcomes: OutcomeTracker, sources: SourceChanges) -> None:
         self.output: dict[int, str] = {}  # of running tasks, by key, until the owner thread reports it
+        self.costs: list[tuple[int, int]] = []
         self.progress: list[Progress] = []
         self._scheduler, self._outcomes, self._sources = scheduler, outcomes, sources
 
@@ -74,6 +76,9 @@ class MessageDispatch:
                 if task is not None:
                     progress = Progress(task.seq, task.key, message.done, message.total, message.note)
                     self.progress.append(progress)
+            case TaskCost(number=number, cost=cost):
+                if (task := self._scheduler.task(number)) is not None:
+                    self.costs.append((task.seq, cost))
             case TasksOutput(texts=texts):
                 for _, number in self._scheduler.find(texts):
                     if (task := self._scheduler.task(number)) is not None:

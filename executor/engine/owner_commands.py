@@ -17,7 +17,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from quorate.executor.engine.outcome_tracker import WHY_STOPPED, OutcomeTracker
 from quorate.executor.handlers.declaration import Handler
@@ -27,9 +27,9 @@ from quorate.executor.running.runners.supervisor import RunnerSupervisor
 from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.stats import ExecutorStatistics, RunningTask, TaskPlace
-from quorate.executor.values.task import Lane, Status
+from quorate.executor.values.task import Lane, Status, Task
 
-STOPPED = KillReason(number=None, status=Status.LOST, why=WHY_STOPPED)
+STOPPED = KillReason(why=WHY_STOPPED)
 CLEANUP_S_MAX = 5.0  # as after a timeout
 
 log = logging.getLogger(__name__)
@@ -40,20 +40,16 @@ def cleanup_s(grace_s: float) -> float:
     return min(CLEANUP_S_MAX, grace_s / 3)
 
 
+@dataclass(eq=False)
 class OwnerCommands:
     """Implements the commands. `grace_ends_at_s` is `None` until a shutdown starts."""
 
-    def __init__(
-        self,
-        scheduler: Scheduler,
-        outcomes: OutcomeTracker,
-        supervisor: RunnerSupervisor,
-        handlers: Mapping[str, Handler],
-    ) -> None:
-        self._handlers = handlers
-        self.grace_ends_at_s: float | None = None
-        self._interrupt_at_s = math.inf
-        self._scheduler, self._outcomes, self._supervisor = scheduler, outcomes, supervisor
+    _scheduler: Scheduler
+    _outcomes: OutcomeTracker
+    _supervisor: RunnerSupervisor
+    _handlers: Mapping[str, Handler]
+    grace_ends_at_s: float | None = None
+    _interrupt_at_s: float = math.inf
 
     def stop(self, grace_s: float) -> None:
         """Start a graceful shutdown. Running tasks may finish within `grace_s`, and all others are returned."""
@@ -63,12 +59,7 @@ class OwnerCommands:
         self.grace_ends_at_s = now + grace_s
         self._interrupt_at_s = self.grace_ends_at_s - cleanup_s(grace_s) if grace_s else math.inf
         self._outcomes.stop()
-        tasks = [
-            self._scheduler.task(task_number)
-            for runner in self._supervisor.runners.values()
-            for task_number, _ in runner.running()
-        ]
-        if running := Counter(task.handler for task in tasks if task is not None):
+        if running := Counter(task.handler for task, _ in self._running()):
             names = ", ".join(f"{count} {handler}" for handler, count in running.most_common())
             log.info("stop_waits grace_s=%g for=%s", grace_s, names)
         for runner in self._supervisor.runners.values():
@@ -170,9 +161,7 @@ class OwnerCommands:
     def longest(self, count: int) -> list[RunningTask]:
         """Return up to `count` running tasks, longest-running first."""
         now, labels = time.monotonic(), self._scheduler.labels
-        running = [row for runner in self._supervisor.runners.values() for row in runner.running()]
-        oldest = sorted(running, key=lambda row: row[1])[:count]  # each row is (number, start time)
-        tasks = [(self._scheduler.task(number), started_s) for number, started_s in oldest]
+        oldest = sorted(self._running(), key=lambda row: row[1])[:count]
         return [
             RunningTask(
                 key=task.key,
@@ -181,8 +170,7 @@ class OwnerCommands:
                 lane=labels.lane(task.handler, task.kind),
                 running_s=max(0.0, now - started_s),
             )
-            for task, started_s in tasks
-            if task is not None
+            for task, started_s in oldest
         ]
 
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
@@ -223,10 +211,13 @@ class OwnerCommands:
             adjustments=self._scheduler.view.adjustments(),
         )
 
+    def _running(self) -> list[tuple[Task, float]]:
+        """Return each running task with its start time."""
+        rows = (row for runner in self._supervisor.runners.values() for row in runner.running())
+        return [(task, started_s) for number, started_s in rows if (task := self._scheduler.task(number)) is not None]
+
     def _running_s(self) -> dict[str, float]:
         now, totals = time.monotonic(), dict[str, float]()
-        for runner in self._supervisor.runners.values():
-            for number, started_s in runner.running():
-                if (task := self._scheduler.task(number)) is not None:
-                    totals[task.handler] = totals.get(task.handler, 0.0) + max(0.0, now - started_s)
+        for task, started_s in self._running():
+            totals[task.handler] = totals.get(task.handler, 0.0) + max(0.0, now - started_s)
         return totals

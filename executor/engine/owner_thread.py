@@ -111,7 +111,7 @@ class OwnerThread:
         self._outcomes = OutcomeTracker(self.scheduler, separate_done=callbacks.done is not None)
         self.versions = SourceVersions(sources[0])
         self.sources = SourceChanges(
-            self.versions, self._table, self.scheduler, self._outcomes, guarantee, is_up=self.is_up.is_set
+            self.versions, self._table, self.scheduler, self._outcomes, guarantee, self.is_up.is_set
         )
         for source in sources[1:]:
             self.sources.add(source, time.monotonic())
@@ -246,8 +246,7 @@ class OwnerThread:
             if len(scheduler.numbers(runner.number)) > len(self._outcomes.held_back(runner.number)):
                 runner.last_busy_at_s = now
             elif now > max(runner.drain_started_at_s, runner.last_busy_at_s) + BACKGROUND_S + HOOKS_S:
-                why = "the worker did not exit after draining"
-                runner.kill(KillReason(number=None, status=Status.LOST, why=why))
+                runner.kill(KillReason(why="the worker did not exit after draining"))
         # A caller that sets `on_capacity` offers only as many tasks as can start, and queues the rest itself. Give it
         # back the tasks that cannot start soon after all.
         if self._callbacks.capacity is not None:

@@ -8,6 +8,7 @@ sees the capacity that the finished tasks have freed.
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass, field
 
 from quorate.executor.engine.callbacks import Callbacks, call_back
 from quorate.executor.engine.intake import Intake
@@ -19,6 +20,7 @@ from quorate.executor.scheduling.scheduler import Scheduler
 log = logging.getLogger(__name__)
 
 
+@dataclass(eq=False)
 class Reporter:
     """Publishes the capacity and calls the callbacks. Used only by the thread of the main loop.
 
@@ -26,18 +28,13 @@ class Reporter:
         accepted: Number of tasks that the main loop has taken from the intake since the last report.
     """
 
-    def __init__(
-        self,
-        scheduler: Scheduler,
-        outcomes: OutcomeTracker,
-        dispatch: MessageDispatch,
-        intake: Intake,
-        callbacks: Callbacks,
-    ) -> None:
-        self.accepted = 0
-        self._scheduler, self._outcomes, self._dispatch = scheduler, outcomes, dispatch
-        self._intake, self._callbacks = intake, callbacks
-        self._snapshot = Snapshot()
+    _scheduler: Scheduler
+    _outcomes: OutcomeTracker
+    _dispatch: MessageDispatch
+    _intake: Intake
+    _callbacks: Callbacks
+    accepted: int = 0
+    _snapshot: Snapshot = field(default_factory=Snapshot)
 
     def report(self, *, is_last: bool = False) -> None:
         """Make one report. `is_last` marks the executor's final report, which publishes a capacity of zero."""
@@ -52,20 +49,16 @@ class Reporter:
 
         progress, self._dispatch.progress = self._dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []
+        output, self._dispatch.output = self._dispatch.output, {}
+        costs, self._dispatch.costs = self._dispatch.costs, []
         callbacks = self._callbacks
-        if self._dispatch.output:  # first, so that the complete output in an outcome replaces it
-            output, self._dispatch.output = self._dispatch.output, {}
-            call_back(callbacks.output, list(output.items()))
-        if run_times:
-            call_back(callbacks.run_times, run_times)
-        if done_ids:
-            call_back(callbacks.done, done_ids)
-        if outcomes:
-            call_back(callbacks.outcomes, outcomes)
-        if labels := self._scheduler.label_changes():  # handlers that were reclassified, such as from short to long
-            call_back(callbacks.labels, labels)
-        if progress:
-            call_back(callbacks.progress, progress)
+        call_back(callbacks.output, list(output.items()))  # first, so that an outcome's complete output replaces it
+        call_back(callbacks.costs, costs)
+        call_back(callbacks.run_times, run_times)
+        call_back(callbacks.done, done_ids)
+        call_back(callbacks.outcomes, outcomes)
+        call_back(callbacks.labels, self._scheduler.label_changes())  # reclassified, such as from short to long
+        call_back(callbacks.progress, progress)
         if callbacks.capacity is not None and not is_last and self._snapshot.may_have_more_room_than(previous_snapshot):
             try:
                 callbacks.capacity()

@@ -11,6 +11,7 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import wait
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -27,33 +28,27 @@ from quorate.executor.values.task import Outcome, Status, Task
 POLL_S = 0.5
 
 
+@dataclass(eq=False)
 class SubmittedRuns:
     """Tracks the runs of submitted functions.
 
     Args:
-        intake: The queue through which tasks reach the executor's main loop.
-        handlers: The handlers that workers have loaded.
-        guarantee: The delivery guarantee, such as at-least-once, of handlers that declare none.
-        add: Registers a submitted function as a new handler.
-        cancel: `Executor.cancel`.
+        _intake: The queue through which tasks reach the executor's main loop.
+        _handlers: The handlers that workers have loaded.
+        _guarantee: The delivery guarantee, such as at-least-once, of handlers that declare none.
+        _add_handler: Registers a submitted function as a new handler.
+        _cancel: `Executor.cancel`.
     """
 
-    def __init__(
-        self,
-        intake: Intake,
-        handlers: Mapping[str, Handler],
-        *,
-        guarantee: Guarantee,
-        add: Callable[[SubmittedFunction], None],
-        cancel: Callable[[int], bool],
-    ) -> None:
-        self._intake = intake
-        self._handlers = handlers
-        self._guarantee = guarantee
-        self._add_handler = add
-        self._cancel = cancel
+    _intake: Intake
+    _handlers: Mapping[str, Handler]
+    _guarantee: Guarantee
+    _add_handler: Callable[[SubmittedFunction], None]
+    _cancel: Callable[[int], bool]
+
+    def __post_init__(self) -> None:
         self._seqs = itertools.count(-1, -1)  # offered tasks use non-negative numbers
-        self._functions: dict[Callable[..., Any], SubmittedFunction] = {}  # those registered with `add`
+        self._functions: dict[Callable[..., Any], SubmittedFunction] = {}  # those registered with `_add_handler`
         self._futures: dict[int, tuple[TaskFuture, Task]] = {}  # the unfinished runs, by `seq`
 
     def locate(self, function: Callable[..., Any]) -> SubmittedFunction:

@@ -7,10 +7,12 @@ import math
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from numbers import Integral
 
 from quorate.executor.values.traces import traceparent_here
 
 NOTE_CHARS_MAX = 200
+REAL_COST_MAX = 2**53
 
 
 class Context:
@@ -28,6 +30,7 @@ class Context:
         lost_attempts: Number of earlier attempts that ended without an outcome, for example because a worker died.
         metadata: The value of `NewTask.metadata`, for libraries such as `quorate.celery`.
         report: Function that receives the values passed to `progress`.
+        report_cost: Function that receives the value passed to `correct_cost`.
         is_cancelled: Function that provides the value of `cancelled`.
         is_stopping: Function that provides the value of `stopping`.
         tenant: The `tenant` option of the submit, or an empty string.
@@ -55,6 +58,7 @@ class Context:
         "_is_cancelled",
         "_is_stopping",
         "_report",
+        "_report_cost",
         "_trace",
         "after",
         "attempt",
@@ -79,6 +83,7 @@ class Context:
         lost_attempts: int = 0,
         metadata: bytes = b"",
         report: Callable[[float, float | None, str], None] = lambda done, total, note: None,
+        report_cost: Callable[[int], None] = lambda cost: None,
         is_cancelled: Callable[[], bool] = lambda: False,
         is_stopping: Callable[[], bool] = lambda: False,
         tenant: str = "",
@@ -98,7 +103,7 @@ class Context:
         self.is_last_attempt = is_last_attempt
         self._is_stopping = is_stopping
         self._trace = trace
-        self._report = report
+        self._report, self._report_cost = report, report_cost
         self._is_cancelled = is_cancelled
         self._io_s = 0.0
 
@@ -124,6 +129,25 @@ class Context:
                 raise ValueError(f"progress: {name} is {value!r}; expected a finite number")
         text = str(note)[:NOTE_CHARS_MAX].encode("utf-8", "replace").decode()
         self._report(float(done), None if total is None else float(total), text)
+
+    def correct_cost(self, cost: int) -> None:
+        """Replace the `cost` of this run with the real one, such as the tokens that a language model has used.
+
+        When the run ends, its weighted rate limits are charged or refunded the difference. A retry starts with the
+        submitted cost again. Without such a limit, the call has no effect.
+
+        Args:
+            cost: The real cost, which may be 0.
+
+        Raises:
+            TypeError: `cost` is not an integer.
+            ValueError: `cost` is negative or larger than 2**53.
+        """
+        if isinstance(cost, bool) or not isinstance(cost, Integral):
+            raise TypeError(f"correct_cost: cost is {cost!r}; expected an integer")
+        if not 0 <= cost <= REAL_COST_MAX:
+            raise ValueError(f"correct_cost: cost is {cost}; expected a number from 0 to 2**53")
+        self._report_cost(int(cost))
 
     @property
     def cancelled(self) -> bool:

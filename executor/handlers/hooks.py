@@ -16,6 +16,7 @@ from quorate.executor.handlers.registry import qualified_name
 H = TypeVar("H", bound=Callable[[], Any])
 F = TypeVar("F", bound=Callable[[Failure], Any])
 A = TypeVar("A", bound=Callable[[Context], Any])
+Hook = TypeVar("Hook", bound=Callable[..., Any])
 
 CHECK_VARIABLE = "QUORATE_IS_CHECKING"  # set for the workers of `quorate node --check`
 
@@ -31,8 +32,7 @@ def on_modules_loaded(function: H, /) -> H:
 
     This is for libraries that can declare their handlers only when all modules are loaded.
     """
-    _add(_after_modules, "on_modules_loaded", function)
-    return function
+    return _add(_after_modules, "on_modules_loaded", function)
 
 
 def is_checking() -> bool:
@@ -59,8 +59,7 @@ def on_worker_start(function: H, /) -> H:
     Raises:
         HandlerError: `function` is not callable, or is a generator function.
     """
-    _add(_start, "on_worker_start", function)
-    return function
+    return _add(_start, "on_worker_start", function)
 
 
 def on_worker_stop(function: H, /) -> H:
@@ -78,8 +77,7 @@ def on_worker_stop(function: H, /) -> H:
     Raises:
         HandlerError: `function` is not callable, or is a generator function.
     """
-    _add(_stop, "on_worker_stop", function)
-    return function
+    return _add(_stop, "on_worker_stop", function)
 
 
 def around_task(function: A, /) -> A:
@@ -138,8 +136,7 @@ def on_failure(function: F, /) -> F:
     Raises:
         HandlerError: `function` is not callable, or is a generator function.
     """
-    _add(_failure, "on_failure", function)
-    return function
+    return _add(_failure, "on_failure", function)
 
 
 def load_hooks() -> Sequence[Callable[[], Any]]:
@@ -167,7 +164,7 @@ def stop_hooks() -> Sequence[Callable[[], Any]]:
     return tuple(reversed(_stop.values()))
 
 
-def _add(hooks: dict[str, Any], decorator: str, function: Callable[..., Any]) -> None:
+def _add(hooks: dict[str, Any], decorator: str, function: Hook) -> Hook:
     """Register a hook under its qualified name, so that reloading its module replaces it instead of adding a copy."""
     if not callable(function):
         raise HandlerError(f"@{decorator} must decorate a function, but {function!r} cannot be called")
@@ -177,3 +174,4 @@ def _add(hooks: dict[str, Any], decorator: str, function: Callable[..., Any]) ->
             "run; use a function without yield"
         )
     hooks[qualified_name(function)] = function
+    return function

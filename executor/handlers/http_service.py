@@ -85,7 +85,7 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
         except HandlerError as error:
             # The message omits the URL, which may contain a password or an API key.
             raise HandlerLoadError(f"HTTP service {name!r}: {error}") from None
-        found[name] = RegisteredHandler(declaration=declaration, function=service, signature=None, wants_context=True)
+        found[name] = RegisteredHandler(declaration=declaration, function=service)
     return found
 
 

@@ -73,10 +73,7 @@ def _format(parameters: Iterable[inspect.Parameter]) -> str:
     for parameter in parameters:
         if previous_kind is parameter.POSITIONAL_ONLY and parameter.kind is not previous_kind:
             tokens.append("/")
-        if parameter.kind is parameter.KEYWORD_ONLY and previous_kind not in (
-            parameter.KEYWORD_ONLY,
-            parameter.VAR_POSITIONAL,
-        ):
+        if parameter.kind is parameter.KEYWORD_ONLY and previous_kind < parameter.VAR_POSITIONAL:
             tokens.append("*")
         tokens.append(
             _PREFIXES.get(parameter.kind, "") + parameter.name + ("" if parameter.default is parameter.empty else "=")

@@ -39,7 +39,6 @@ class RegisteredHandler:
 
     Attributes:
         signature: `None` if it is unknown, as for some functions written in C.
-        wants_context: Whether the function has a parameter named `context`.
         is_declared: `False` for a function that was submitted without `@handler`. Its caller may pass its own value
             for `context`.
         check: The callable that reports whether a task's side effect has happened, if the handler has one.
@@ -51,8 +50,7 @@ class RegisteredHandler:
 
     declaration: Handler
     function: Callable[..., Any]
-    signature: inspect.Signature | None
-    wants_context: bool
+    signature: inspect.Signature | None = None
     is_declared: bool = True
     check: Check | None = None
     foreign: ForeignCalls | None = None
@@ -60,6 +58,11 @@ class RegisteredHandler:
     checked: RegisteredHandler | None = None
     setup: Callable[[], object] | None = None
     time_limit: TimeLimit = TimeLimit()  # noqa: RUF009 - it is immutable
+
+    @property
+    def wants_context(self) -> bool:
+        """Whether `function` has a `context` parameter, as a declared handler without a signature always does."""
+        return self.is_declared if self.signature is None else "context" in self.signature.parameters
 
 
 _registered: dict[str, RegisteredHandler] = {}
@@ -244,7 +247,6 @@ def handler(
             declaration=declaration,
             function=target,
             signature=signature,
-            wants_context="context" in signature.parameters,
             check=parsed_check,
             converts_all=convert,
             setup=setup,

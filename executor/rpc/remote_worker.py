@@ -19,7 +19,6 @@ import random
 import threading
 import time
 from collections.abc import Iterator, Sequence
-from types import TracebackType
 from typing import Any, Self, assert_never
 
 import grpc
@@ -38,8 +37,7 @@ from quorate.executor.rpc.worker_session import (
     WorkerSession,
 )
 from quorate.executor.running.remote_workers.access import Access
-from quorate.executor.running.remote_workers.keepalive import CLIENT_KEEPALIVE
-from quorate.executor.running.remote_workers.wire import MESSAGE_BYTES_MAX
+from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS
 from quorate.executor.running.system import gauges
 from quorate.executor.running.system.loopback import is_loopback
 from quorate.executor.values.task import LogForm, Outcome, Progress
@@ -47,12 +45,6 @@ from quorate.executor.values.task import LogForm, Outcome, Progress
 RECONNECT_S = (0.1, 5.0)  # bounds of the exponential backoff, before jitter
 KILL_AFTER_S = 5.0  # for a task that ignores its interrupt
 SLOTS_MIN = 4
-OPTIONS = [
-    ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-    ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-    ("grpc.enable_http_proxy", 0),
-    *CLIENT_KEEPALIVE,
-]
 # Statuses with which the node rejects a worker permanently, so that reconnecting would not help.
 REFUSALS = {
     grpc.StatusCode.INVALID_ARGUMENT,
@@ -120,6 +112,7 @@ class RemoteWorker:
             workers=slots,
             on_outcomes=self._on_outcomes,
             on_progress=self._on_progress,
+            on_costs=self._on_costs,
             task_log=task_log,
             worker_memory_mb=worker_memory_mb,
         )
@@ -166,7 +159,8 @@ class RemoteWorker:
             self._stopped.wait(grace_s - cleanup_s(grace_s))
         self._announce_shutdown(interrupt=True)
         if is_connected and not self._stopped.wait(max(0.0, ends_s - time.monotonic())):
-            self._cancel_stream()
+            if self._call is not None:
+                self._call.cancel()
             self._stopped.wait(1.0)
         self._executor.stop(max(0.0, ends_s - time.monotonic()))
 
@@ -198,9 +192,7 @@ class RemoteWorker:
         self.start()
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
 
     # The executor's thread.
@@ -209,6 +201,10 @@ class RemoteWorker:
         with self._changed:
             self._session.ended(outcomes)
             self._changed.notify_all()
+
+    def _on_costs(self, costs: list[tuple[int, int]]) -> None:
+        with self._changed:
+            self._session.corrected(costs)
 
     def _on_progress(self, reports: list[Progress]) -> None:
         with self._changed:
@@ -225,9 +221,9 @@ class RemoteWorker:
             while self.failure is None and not self._stopping.is_set():
                 started_s = time.monotonic()
                 channel = (
-                    grpc.insecure_channel(self._node, options=OPTIONS)
+                    grpc.insecure_channel(self._node, options=CLIENT_OPTIONS)
                     if (credentials := self._reload_credentials()) is None
-                    else grpc.secure_channel(self._node, credentials, options=OPTIONS)
+                    else grpc.secure_channel(self._node, credentials, options=CLIENT_OPTIONS)
                 )
                 with channel:
                     self._serve_stream(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
@@ -273,11 +269,6 @@ class RemoteWorker:
             with self._changed:
                 self._stream += 1  # ends this stream's writer
                 self._changed.notify_all()
-
-    def _cancel_stream(self) -> None:
-        call = self._call
-        if call is not None:
-            call.cancel()
 
     def _receive(self, message: pb.ToWorker) -> None:
         """Pass a message from the node to the session, and carry out the resulting instruction in the executor."""

@@ -86,6 +86,7 @@ class WorkerSession:
         self._number_by_seq: dict[int, int] = {}
         self._seq_by_number: dict[int, int] = {}
         self._unsent_results: list[pb.TaskEnd] = []
+        self._costs: dict[int, int] = {}  # the unsent corrections, by task number
         self._progress: dict[int, Progress] = {}  # the latest report, by task number
         self._to_resend: list[pb.TasksEnded] = []
         self._beat_sent_s: dict[int, float] = {}  # when each heartbeat of this stream was sent, by its number
@@ -155,14 +156,9 @@ class WorkerSession:
         """Start a new session and interrupt all tasks of the old one, which the node has forgotten."""
         dropped = self.unfinished_seqs
         self._results.begin(session)
-        for collection in (
-            self._number_by_seq,
-            self._seq_by_number,
-            self._unsent_results,
-            self._progress,
-            self._to_resend,
-        ):
-            collection.clear()
+        self._number_by_seq, self._seq_by_number = {}, {}
+        self._costs, self._progress = {}, {}
+        self._unsent_results, self._to_resend = [], []
         return InterruptTasks(seqs=dropped)
 
     def _run(self, runs: Sequence[pb.TaskRun], epoch_s: float) -> RunTasks:
@@ -226,6 +222,10 @@ class WorkerSession:
                 self._progress.pop(number, None)
                 self._unsent_results.append(end_message(number, outcome))
 
+    def corrected(self, costs: Iterable[tuple[int, int]]) -> None:
+        """Keep `(seq, cost)` pairs, to send them before the next results."""
+        self._costs |= {self._number_by_seq[seq]: cost for seq, cost in costs if seq in self._number_by_seq}
+
     def progressed(self, reports: Iterable[Progress]) -> None:
         """Queue progress reports for sending. Only the latest report of each task is kept."""
         for each in reports:
@@ -248,7 +248,8 @@ class WorkerSession:
 
     def _pending_messages(self) -> list[pb.FromWorker]:
         messages = [pb.FromWorker(ended=ended) for ended in self._to_resend]
-        self._to_resend = []
+        messages += [pb.FromWorker(cost=pb.TaskCost(number=number, cost=cost)) for number, cost in self._costs.items()]
+        self._to_resend, self._costs = [], {}
         while self._unsent_results:
             result_message = self._results.ended(self._take_results())  # kept until the node acknowledges it
             messages.append(pb.FromWorker(ended=result_message))

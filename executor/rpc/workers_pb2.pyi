@@ -8,18 +8,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class FromWorker(_message.Message):
-    __slots__ = ("hello", "ended", "beat", "progress", "leaving")
+    __slots__ = ("hello", "ended", "beat", "progress", "leaving", "cost")
     HELLO_FIELD_NUMBER: _ClassVar[int]
     ENDED_FIELD_NUMBER: _ClassVar[int]
     BEAT_FIELD_NUMBER: _ClassVar[int]
     PROGRESS_FIELD_NUMBER: _ClassVar[int]
     LEAVING_FIELD_NUMBER: _ClassVar[int]
+    COST_FIELD_NUMBER: _ClassVar[int]
     hello: WorkerHello
     ended: TasksEnded
     beat: WorkerBeat
     progress: TaskProgress
     leaving: Leaving
-    def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., ended: _Optional[_Union[TasksEnded, _Mapping]] = ..., beat: _Optional[_Union[WorkerBeat, _Mapping]] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., leaving: _Optional[_Union[Leaving, _Mapping]] = ...) -> None: ...
+    cost: TaskCost
+    def __init__(self, hello: _Optional[_Union[WorkerHello, _Mapping]] = ..., ended: _Optional[_Union[TasksEnded, _Mapping]] = ..., beat: _Optional[_Union[WorkerBeat, _Mapping]] = ..., progress: _Optional[_Union[TaskProgress, _Mapping]] = ..., leaving: _Optional[_Union[Leaving, _Mapping]] = ..., cost: _Optional[_Union[TaskCost, _Mapping]] = ...) -> None: ...
 
 class ToWorker(_message.Message):
     __slots__ = ("heard", "welcome", "run", "cancel", "recall", "beat", "drain")
@@ -282,6 +284,14 @@ class TaskProgress(_message.Message):
     total: float
     note: str
     def __init__(self, number: _Optional[int] = ..., done: _Optional[float] = ..., total: _Optional[float] = ..., note: _Optional[str] = ...) -> None: ...
+
+class TaskCost(_message.Message):
+    __slots__ = ("number", "cost")
+    NUMBER_FIELD_NUMBER: _ClassVar[int]
+    COST_FIELD_NUMBER: _ClassVar[int]
+    number: int
+    cost: int
+    def __init__(self, number: _Optional[int] = ..., cost: _Optional[int] = ...) -> None: ...
 
 class Leaving(_message.Message):
     __slots__ = ()

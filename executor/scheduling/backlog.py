@@ -9,13 +9,13 @@ A task passes through the backlog in four steps:
 1. `offer` adds it to its queue.
 2. When a worker slot is free, `next_startable` picks the next queue of a lane. A queue that is held back by a pause, a
    concurrency limit or a rate limit is *blocked*: it is set aside, and costs nothing until it is unblocked.
-3. The scheduler sends some of that queue's tasks to the slot in one message, a `Batch`, and calls `batch_sent`.
+3. The scheduler sends some of that queue's tasks to the slot in one message, a `SlotBatch`, and calls `batch_sent`.
 4. `tasks_ended` records that the task has ended, and unblocks the queues that may start tasks again.
 
 Two cases get special treatment:
 
 - The queue of a batch handler is blocked while it is *gathering*: waiting for enough tasks to fill a call. (Batch
-  handlers are unrelated to `Batch`, which every handler uses.)
+  handlers are unrelated to `SlotBatch`, which every handler uses.)
 - Tasks that may have crashed a worker go to a second queue of their handler and kind, which has `alone` set. They run
   in a process of their own or, for a batch handler, in smaller calls.
 """
@@ -27,7 +27,7 @@ from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from itertools import count
 from operator import itemgetter
 
-from quorate.executor.handlers.batch import Batch as Batching
+from quorate.executor.handlers.batch import Batch
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S, LaneMean
 from quorate.executor.scheduling.capacity.outages import Outages
@@ -39,19 +39,19 @@ from quorate.executor.scheduling.lanes.handler_use import HandlerUse
 from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
 from quorate.executor.scheduling.pools.own_pools import pool_key
 from quorate.executor.scheduling.pools.pool import Pool, Pools
-from quorate.executor.scheduling.pools.runner_load import Batch
+from quorate.executor.scheduling.pools.runner_load import SlotBatch
 from quorate.executor.values.task import Form, Lane, Limits, Task
 
 # After this many attempts that may have crashed a worker, a task runs alone, so that it cannot take others down again.
 DEATHS_BEFORE_ISOLATION = 2
 QUEUE_IDLE_S = 60.0  # empty queues are dropped after this time, because users can create any number of kinds
-PROBES = Batching(size=1, wait_s=0.0)  # the calls of a handler during an outage
+PROBES = Batch(size=1, wait_s=0.0)  # the calls of a handler during an outage
 
 # Returns `(task.handler, task.kind, task.level)` for a task, where `level` is its priority.
 _handler_kind_and_level = itemgetter(*(Task._fields.index(name) for name in ("handler", "kind", "level")))
 
 
-class Backlog:
+class SchedulerBacklog:
     """The executor's queues.
 
     Attributes:
@@ -61,8 +61,8 @@ class Backlog:
         outages: The batch handlers whose calls all fail.
         gather_gap_s: See `HandlerQueue`.
         lane_started: The number of tasks that each lane has sent to workers so far.
-        lane_running: The number of running tasks in each lane. A `Batch` counts as one task if its runner runs only one
-            task at a time (`Form.PROCESS`).
+        lane_running: The number of running tasks in each lane. A `SlotBatch` counts as one task if its runner runs only
+            one task at a time (`Form.PROCESS`).
         lane_means: The mean run time of the tasks that recently arrived in each lane.
         loads: How many worker slots the sent tasks occupy, for admission control. `SLOT` stands for one slot, and a
             short task occupies a fraction of that. See `update_loads` for the keys.
@@ -220,7 +220,7 @@ class Backlog:
             return UNLIMITED
         return limits.lanes.get(lane, UNLIMITED) - self.lane_running[lane]
 
-    def batch_sent(self, batch: Batch, tasks: int) -> None:
+    def batch_sent(self, batch: SlotBatch, tasks: int) -> None:
         """Count the tasks of a batch that was just sent as running. `tasks` is their number."""
         queue = batch.queue
         self.usage_by_handler[queue.handler].began(queue, batch.form, tasks)
@@ -233,7 +233,7 @@ class Backlog:
         if batch.is_call:  # a call of a batch handler, whose remaining tasks may be too few to fill the next call
             queue.gather(batch.sent_s)
 
-    def tasks_ended(self, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
+    def tasks_ended(self, batch: SlotBatch, tasks: int, now: float, *, is_over: bool) -> None:
         """Record that some tasks of a batch have ended. `tasks` is their number; `is_over` means that none remain."""
         usage = self.usage_by_handler[batch.queue.handler]
         usage.ended(batch.queue, batch.form, tasks, is_over=is_over)
@@ -245,7 +245,7 @@ class Backlog:
         if usage.has_blocked_queue:
             self.unblock_queues(usage, now)
 
-    def update_loads(self, pool: Pool, batch: Batch) -> None:
+    def update_loads(self, pool: Pool, batch: SlotBatch) -> None:
         """Recompute a batch's share of the totals in `loads`: by handler, by handler and kind, by lane, and by pool.
 
         Call this when the batch is sent, when it turns out to be long, when some of its tasks end, and when it lends or
@@ -365,7 +365,7 @@ class Backlog:
         for queue in tuple(self._batch_handler_queues):
             self._update_batching(queue)
 
-    def batching(self, handler: str) -> Batching | None:
+    def batching(self, handler: str) -> Batch | None:
         """Return the size and wait time that now apply to a batch handler's calls. Any thread may call this."""
         declared = self._labels.batching(handler)
         return PROBES if declared is not None and handler in self.outages else declared
@@ -478,7 +478,7 @@ class Backlog:
 def _should_stay(current: Pool, target: Pool) -> bool:
     """Return whether a queue should stay in its `current` pool because `target` has no ready runner yet.
 
-    A new runner's imports may take seconds, and `Backlog.relabel_all` moves the queue once the runner is ready. A queue
-    stays only if both pools load the handler's code from the same `source`.
+    A new runner's imports may take seconds, and `SchedulerBacklog.relabel_all` moves the queue once the runner is
+    ready. A queue stays only if both pools load the handler's code from the same `source`.
     """
     return current.source is target.source and any(current.ready()) and not any(target.ready())

@@ -19,7 +19,7 @@ from collections.abc import Collection, Hashable, Mapping
 from functools import lru_cache
 
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity.admission import Capacity
 from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S
 from quorate.executor.scheduling.capacity.snapshot import HORIZON_S, HandlerKind, PoolState, Profile, Snapshot
@@ -48,7 +48,7 @@ class CapacityView:
     """
 
     def __init__(
-        self, labels: Labels, handlers: Mapping[str, Handler], backlog: Backlog, replacements: Replacements
+        self, labels: Labels, handlers: Mapping[str, Handler], backlog: SchedulerBacklog, replacements: Replacements
     ) -> None:
         self._replacements = replacements
         self.expected: Mapping[HandlerKind, int] = {}

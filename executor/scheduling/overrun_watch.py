@@ -1,6 +1,6 @@
 """Watches running tasks, and reacts to those that take longer than expected.
 
-A `Batch` holds the tasks that were sent to one slot together. The *cutoff* is the highest run time that counts as
+A `SlotBatch` holds the tasks that were sent to one slot together. The *cutoff* is the highest run time that counts as
 short.
 
 The reactions are:
@@ -23,12 +23,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from quorate.executor.handlers.declaration import Handler
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.decision_log import DecisionLog
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Instruction, Kill, Recall, Renice
 from quorate.executor.scheduling.pools.pool import Pool
-from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad, RunnerState
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState, SlotBatch
 from quorate.executor.values.task import Form, Label, Status
 
 OVERRUN_FACTOR = 2.0  # a task has overrun after this multiple of the cutoff
@@ -88,7 +88,7 @@ class OverrunWatch:
             return []
         return self._labels.watched(batch.queue.handler, batch.queue.kind, runner.busy_cores, now)
 
-    def recall_moved(self, pool: Pool, runner: RunnerLoad, backlog: Backlog) -> None:
+    def recall_moved(self, pool: Pool, runner: RunnerLoad, backlog: SchedulerBacklog) -> None:
         """Recall the tasks of handlers that have moved out of this event loop. It gives back the unstarted ones."""
         numbers: list[int] = []
         for batch in runner.batches:
@@ -112,15 +112,13 @@ class OverrunWatch:
                 f"the handler blocked its event loop for more than {BLOCKED_S_MAX:g} s; await the blocking call, or "
                 "declare the handler without async"
             )
-            if batch is None:
-                self._out.append(Kill(runner=runner.number, number=None, status=Status.DIED, why=why))
-            else:
-                self._out.append(Kill(runner=runner.number, number=number, status=Status.TIMED_OUT, why=why))
+            culprit, status = (None, Status.DIED) if batch is None else (number, Status.TIMED_OUT)
+            self._out.append(Kill(runner=runner.number, number=culprit, status=status, why=why))
         if batch is None:
             return []
         return self._labels.blocked_loop(batch.queue.handler, batch.queue.kind, now, is_separate=pool.is_separate)
 
-    def _overran(self, pool: Pool, runner: RunnerLoad, batch: Batch, running_s: float, now: float) -> list[Label]:
+    def _overran(self, pool: Pool, runner: RunnerLoad, batch: SlotBatch, running_s: float, now: float) -> list[Label]:
         """Reclassify a running batch as long, and return the labels that changed as a result."""
         queue = batch.queue
         pool.mark_long(batch)
@@ -138,7 +136,7 @@ class OverrunWatch:
             )
         return self._labels.overran(queue.handler, queue.kind, running_s, now)
 
-    def _enforce_hard_timeout(self, runner: RunnerLoad, batch: Batch, number: int, running_s: float) -> None:
+    def _enforce_hard_timeout(self, runner: RunnerLoad, batch: SlotBatch, number: int, running_s: float) -> None:
         """Kill the runner if its task is still running `HARD_AFTER_S` after its timeout."""
         declared = self._handlers.get(batch.queue.handler)
         timeout_s = None if declared is None else declared.timeout_s

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_LOW, Pressure
 from quorate.executor.scheduling.capacity.program_costs import MemoryDemand, ProgramCosts, ProgramsUse, memory_limits
 from quorate.executor.scheduling.decision_log import DecisionLog
@@ -22,7 +22,7 @@ LOGGED_FACTOR = 1.5  # a limit varies all the time, so only a change by this fac
 class ProgramWatch:
     """Maintains `HandlerQueue.programs_max`."""
 
-    def __init__(self, backlog: Backlog, pressure: Pressure, log: DecisionLog, *, cores: int) -> None:
+    def __init__(self, backlog: SchedulerBacklog, pressure: Pressure, log: DecisionLog, *, cores: int) -> None:
         self._backlog, self._pressure, self._log, self._cores = backlog, pressure, log, cores
 
     @staticmethod

@@ -6,6 +6,7 @@ of very short handlers, so each sample also represents the unmeasured runs befor
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
 from quorate.executor.handlers.guarantee import checked_handler
@@ -26,22 +27,22 @@ class RunTally:
     """Counts runs by handler."""
 
     def __init__(self) -> None:
-        self._handlers: dict[str, _HandlerCounts] = {}
+        self._handlers: defaultdict[str, _HandlerCounts] = defaultdict(_HandlerCounts)
 
     def sent(self, handler: str, count: int, wait_s: float | None) -> None:
         """Count tasks that were sent to a worker. `wait_s` is the time since the oldest was stored, if known."""
-        counts = self._counts_of(handler)
+        counts = self._handlers[handler]
         counts.started += count
         if wait_s is not None:
             counts.waits.add(max(0.0, wait_s), count)
 
     def returned(self, handler: str, count: int) -> None:
         """Subtract tasks that were sent but never started."""
-        self._counts_of(handler).started -= count
+        self._handlers[handler].started -= count
 
     def ran(self, handler: str, samples: Sequence[Sample], count: int) -> None:
         """Record the run times of `count` finished runs, whatever their outcome."""
-        counts = self._counts_of(handler)
+        counts = self._handlers[handler]
         counts.unmeasured += count
         if samples:
             # Spread all runs since the last sample evenly over the samples. The first `remainder` get one more.
@@ -52,11 +53,11 @@ class RunTally:
             counts.unmeasured = 0
 
     def done(self, handler: str, count: int) -> None:
-        self._counts_of(handler).done += count
+        self._handlers[handler].done += count
 
     def failed(self, handler: str, count: int = 1) -> None:
         """Count runs that raised an exception, timed out or lost their process."""
-        self._counts_of(handler).failed += count
+        self._handlers[handler].failed += count
 
     def counts(self) -> Mapping[str, HandlerRuns]:
         """Return a copy of each handler's counts. Checks, which only verify a task's effect, are left out."""
@@ -71,9 +72,3 @@ class RunTally:
             for name, counts in self._handlers.items()
             if checked_handler(name) is None
         }
-
-    def _counts_of(self, handler: str) -> _HandlerCounts:
-        found = self._handlers.get(handler)
-        if found is None:
-            found = self._handlers[handler] = _HandlerCounts()
-        return found

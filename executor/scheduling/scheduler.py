@@ -12,23 +12,25 @@ A task passes through the scheduler in four steps:
 
 `Scheduler` mostly routes each event to its parts, which append to one shared list of instructions:
 
-- `Backlog` holds the queued tasks and enforces the limits.
+- `SchedulerBacklog` holds the queued tasks and enforces the limits.
 - `Sender` chooses the next batch for each free slot.
 - `OverrunWatch` looks for running tasks that take too long.
 - `ProgramWatch` limits the handlers whose tasks start expensive programs.
-- `Upkeep` decides how many runners and slots each pool has, and starts or resizes runners to match.
+- `PoolUpkeep` decides how many runners and slots each pool has, and starts or resizes runners to match.
 - `RunTally` counts the runs of each handler.
 - `CapacityView` describes the free capacity to callers that keep their own backlog.
 """
 
 from __future__ import annotations
 
+import itertools
 import math
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import partial
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import PLAIN, Source
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
 from quorate.executor.scheduling.capacity.snapshot import Snapshot
 from quorate.executor.scheduling.capacity_view import CapacityView
@@ -39,7 +41,7 @@ from quorate.executor.scheduling.overrun_watch import OverrunWatch
 from quorate.executor.scheduling.pools.instructions import Instruction
 from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState
-from quorate.executor.scheduling.pools.upkeep import Upkeep
+from quorate.executor.scheduling.pools.upkeep import PoolUpkeep
 from quorate.executor.scheduling.program_watch import ProgramWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
@@ -83,12 +85,11 @@ class Scheduler:
         self.labels = labels
         self._log = DecisionLog()
         self._instructions: list[Instruction] = []
-        self._upkeep = Upkeep(
-            labels, handlers, self._log, self._instructions, self._next_runner, workers=workers, cores=cores
-        )
+        self._next_runner: Callable[[], int] = partial(next, itertools.count(1))  # returns a new runner ID
+        self._upkeep = PoolUpkeep(labels, handlers, self._log, self._instructions, self._next_runner, workers, cores)
         self._upkeep.add(source, is_warm=True)
         self.pools = self._upkeep.pools
-        self.backlog = Backlog(labels, handlers, self.pools, limits or Limits())
+        self.backlog = SchedulerBacklog(labels, handlers, self.pools, limits or Limits())
         self.backlog.gather_gap_s = gather_gap_s
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
@@ -97,7 +98,6 @@ class Scheduler:
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
         self._program_watch = ProgramWatch(self.backlog, self._upkeep.pressure, self._log, cores=cores)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
-        self._last_runner_id = 0
         self.waiting_tasks: dict[tuple[int, int], int] = {}  # by runner and number, the `seq` of those in `set_waiting`
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._needs_staffing = True  # whether runners may have to be started or resized (`_staff_pools`)
@@ -137,18 +137,14 @@ class Scheduler:
 
     def source(self, runner: int) -> Source | None:
         """Return the source that a runner has loaded, or `None` if the runner is gone."""
-        found = self._runners.get(runner)
-        if found is None:
-            return None
-        pool, _ = found
-        return pool.source
+        pool, _ = self._runners.get(runner, (None, None))
+        return None if pool is None else pool.source
 
     def arrived(self, source: Source, slots: int, now: float) -> int:
         """Add a ready remote runner and return its ID. Call `gone` when it leaves."""
         pool = self.pools[source, Form.THREADS]
         runner = self._next_runner()
-        record = RunnerLoad(runner, pool.form, slots=slots, started_s=now)
-        record.state = RunnerState.READY
+        record = RunnerLoad(runner, pool.form, slots=slots, started_s=now, state=RunnerState.READY)
         self._upkeep.arrived(pool, record)
         self._runners[runner] = pool, record
         self.backlog.relabel_all(now)
@@ -169,7 +165,6 @@ class Scheduler:
         pool.has_started = True
         pool.failed_starts, pool.start_at_s = 0, 0.0  # the source has loaded, so reset the restart backoff
         self.reassign_queues(now)
-        self._needs_staffing = True
 
     def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> int:
         """Remove an exited runner, after its tasks have been reported. `early` means that it never ran a task.
@@ -391,9 +386,8 @@ class Scheduler:
 
     def label_changes(self) -> list[Label]:
         """Return the labels that have changed since the last call."""
-        changes = list(self._changed_labels.values())
-        self._changed_labels.clear()
-        return changes
+        changes, self._changed_labels = self._changed_labels, {}
+        return list(changes.values())
 
     def tune(self, limits: Limits, now: float) -> None:
         """Replace the operator's limits and pauses."""
@@ -464,10 +458,6 @@ class Scheduler:
         for pool in self.pools.values():
             for runner, record in pool.runners.items():
                 self._runners.setdefault(runner, (pool, record))
-
-    def _next_runner(self) -> int:
-        self._last_runner_id += 1
-        return self._last_runner_id
 
     def _apply_label_changes(self, changes: Sequence[Label], now: float) -> None:
         """Move the affected queues to their new lanes, and keep the labels for `label_changes`."""

@@ -13,14 +13,15 @@ Tasks are *brief* if several of them fit into a batch of about 2 ms. When no slo
 
 from __future__ import annotations
 
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity.snapshot import short_load
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.lanes.fair_heap import LEVEL, QUEUE, QUEUED_AT_S, QueueKey
 from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
+from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
 from quorate.executor.scheduling.pools.instructions import Instruction, Renice, Send
 from quorate.executor.scheduling.pools.pool import Pool
-from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad, SlotBatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.values.task import Form
 
@@ -37,7 +38,7 @@ class Sender:
             queued long task has then been promised a slot, so short tasks do not overtake it.
     """
 
-    def __init__(self, labels: Labels, backlog: Backlog, tally: RunTally, out: list[Instruction]) -> None:
+    def __init__(self, labels: Labels, backlog: SchedulerBacklog, tally: RunTally, out: list[Instruction]) -> None:
         self._labels, self._backlog, self._tally, self._out = labels, backlog, tally, out
         self._last_task_number = 0
         self.uses_admission = False
@@ -69,7 +70,7 @@ class Sender:
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
         """Return the key of the queue that gets the pool's next free slot."""
-        long = self._best_long(pool, now) if pool.may_start_long() else None
+        long = self._best_known(pool.long_lanes, now) if pool.may_start_long() else None
         if long is not None and (pool.running_long == 0 or self.uses_admission):
             return long
         return self._best_short(pool, now) or long
@@ -82,10 +83,10 @@ class Sender:
         key = self._next(pool, now)
         return key is not None and (key[QUEUE].lane.is_long or key[QUEUE].is_unknown)
 
-    def _best_long(self, pool: Pool, now: float) -> QueueKey | None:
+    def _best_known(self, lanes: list[LaneQueue], now: float) -> QueueKey | None:
         """Return the key of the next queue in the long lanes, skipping lanes that are paused or at their limit."""
         best: QueueKey | None = None
-        for lane in pool.long_lanes:
+        for lane in lanes:
             if lane.queued and self._backlog.lane_free(lane.lane) > 0:
                 best = _more_urgent(best, self._backlog.next_startable(lane, now, unknown=False))
         return best
@@ -114,10 +115,7 @@ class Sender:
 
     def _next_brief(self, pool: Pool, now: float) -> QueueKey | None:
         """Return the key of the next queue of measured short tasks, or `None` unless its tasks are brief."""
-        best: QueueKey | None = None
-        for lane in pool.short_lanes:
-            if lane.queued and self._backlog.lane_free(lane.lane) > 0:
-                best = _more_urgent(best, self._backlog.next_startable(lane, now, unknown=False))
+        best = self._best_known(pool.short_lanes, now)
         if best is None or self._labels.batch_tasks(best[QUEUE].handler, best[QUEUE].kind) == 1:
             return None
         return best
@@ -148,7 +146,7 @@ class Sender:
 
         tasks, queued_at_s = lane.take(queue, tasks_max, now)
         estimate_s = len(tasks) * (ESTIMATE_UNKNOWN_S if mean_s is None else mean_s)
-        batch = Batch(
+        batch = SlotBatch(
             self._last_task_number + 1,
             [*tasks],
             queue,
@@ -173,7 +171,7 @@ class Sender:
 
     # Finished tasks.
 
-    def ended(self, pool: Pool, runner: RunnerLoad, batch: Batch, tasks: int, now: float, *, is_over: bool) -> None:
+    def ended(self, pool: Pool, runner: RunnerLoad, batch: SlotBatch, tasks: int, now: float, *, is_over: bool) -> None:
         """Record that some tasks of a batch have ended.
 
         `tasks` is their count. `is_over` means that the batch has no tasks left, which frees its slot.

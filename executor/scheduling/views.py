@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity import demand
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.pool import Pools
@@ -52,7 +52,7 @@ def slots(pools: Pools) -> dict[Lane, int]:
     }
 
 
-def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
+def rooms(pools: Pools, backlog: SchedulerBacklog) -> dict[Lane, int]:
     """Return how many more tasks each lane can accept, or 0 for a paused lane. Called in every turn of the main loop.
 
     Queued tasks that cannot start, because of a pause or a limit, are counted as `blocked`. They do not use up the
@@ -78,7 +78,7 @@ def rooms(pools: Pools, backlog: Backlog) -> dict[Lane, int]:
 
 
 def lane_statistics(
-    pools: Pools, backlog: Backlog, labels: Labels, lane_rooms: Mapping[Lane, int]
+    pools: Pools, backlog: SchedulerBacklog, labels: Labels, lane_rooms: Mapping[Lane, int]
 ) -> dict[Lane, LaneStatistics]:
     """Return the current statistics of each lane. `labels` provides the expected run time of each handler's tasks.
 

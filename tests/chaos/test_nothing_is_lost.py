@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.kafka.consuming.whole_topics import whole_topics_consumer
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
-from quorate.cluster.kafka.writing.producer import TaskProducer, whole_topics_consumer
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.audit import audit_tasks
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Unavailable

@@ -10,7 +10,7 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 
-from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
+from quorate.cluster.node.delays.delay_flow import DelayFlow, Destinations
 from quorate.cluster.node.delays.delay_instructions import (
     Instruction,
     Move,
@@ -107,7 +107,7 @@ class Node:
         self.world = world
         heap: DueHeap = DueHeap(tasks_max=world.heap_tasks_max)  # type: ignore[type-arg]
         self.flow = DelayFlow(
-            Routes(
+            Destinations(
                 tasks=LANE,
                 queue=lambda delayed: QUEUE,
                 tier=tier_topic,

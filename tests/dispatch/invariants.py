@@ -139,17 +139,17 @@ class Invariants:
         if len(tasks) > (declared.batch.size if declared.batch else 1):
             raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
         for task in tasks:
-            self._check_claim(task)
+            claim = task.lease if node.life.holds(task.key)[0] == task.attempt else 0
+            if claim:
+                self._check_claim(task)
             if fault := self.dependencies.fault_at_start(task.key, task.after):
                 raise Violation(fault)
             self.successes.started(task.key)
-            self.runs.append(Run(task.key, node, task.lease))
+            self.runs.append(Run(task.key, node, claim))
             self._world.debouncing.started(task.key, node.flow.envelope(task.key))
             self.started(node, task.key, node.flow.envelope(task.key).after)
 
     def _check_claim(self, task: Task) -> None:
-        if not task.lease:
-            return
         if any(run.key == task.key and run.lease for run in self.runs):
             raise Violation(f"two claimed runs: key {task.key}")
         if (task.key, task.attempt) in self._attempts:
@@ -157,7 +157,7 @@ class Invariants:
         self._attempts.add((task.key, task.attempt))
 
     def ended(self, node: Node, task: Task, *, has_failed: bool) -> None:
-        self.runs.remove(Run(task.key, node, task.lease))
+        self.runs.remove(next(run for run in self.runs if run in ((task.key, node, task.lease), (task.key, node, 0))))
         self.failures[task.key] += has_failed
         if not has_failed:
             self.successes.ended(node, task.key)

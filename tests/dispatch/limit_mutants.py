@@ -7,7 +7,6 @@ from typing import Any
 from quorate.cluster.node.flow.node_state import LiveNodeState
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.permits import permits_table, waiters
-from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.node.permits.usage import Usage
 from tests.dispatch import limits
@@ -19,12 +18,7 @@ _without_session, _issue, _is_purged = Usage.without_session, TaskPermits.issue,
 def _spend_at_the_grant(self: TaskPermits, origin: Any, offset: int, key: int, *rest: Any) -> None:
     _issue(self, origin, offset, key, *rest)
     permit = self._permits[key]
-    self._spend(permit, [need for need in permit.needs if need.limit.per], 0, self.account.now_ms)
-
-
-def _note_the_time(self: Account, now: float, now_ms: int, send: Any = Account.next_command) -> Any:
-    self.now_ms = now_ms
-    return send(self, now, now_ms)
+    self._spend(permit, [need for need in permit.needs if need.limit.per], 0, self.account.wall_ms)
 
 
 EXCEEDED, LATE = "limit exceeded", "started late"
@@ -37,11 +31,7 @@ LIMIT_MUTANTS = {
         EXCEEDED,
         limits.restarted,
     ),
-    "a-rate-is-spent-at-the-grant": Mutant(
-        [(TaskPermits, "issue", _spend_at_the_grant), (Account, "next_command", _note_the_time)],
-        EXCEEDED,
-        limits.stalled,
-    ),
+    "a-rate-is-spent-at-the-grant": Mutant((TaskPermits, "issue", _spend_at_the_grant), EXCEEDED, limits.stalled),
     "a-place-reserves-nothing": Mutant((Usage, "ahead_of", lambda *_: ()), LATE, limits.expensive_among_cheap),
     "patience-never-grows": Mutant((waiters, "PATIENCE_MAX_S", waiters.PATIENCE_S), LATE, limits.two_scarce_limits),
     "a-waiter-keeps-every-place": Mutant((waiters, "PATIENCE_S", 60.0), LATE, limits.waiting_for_another),

@@ -59,6 +59,17 @@ class LimitChecker:
                 return f"limit exceeded: key {key} makes it {used} of {limit.describe(size)}"
         return world.operator.pausing.violation(node, key, task.tenant, self.limits_of(task))
 
+    def corrected_cost(self, node: Node, key: int) -> int | None:
+        """Let every third task that has succeeded turn out to cost half as much, and return that cost."""
+        start = self._latest[key, node]
+        if key % 3 or start.task.cost == 1:
+            return None
+        corrected = start._replace(task=start.task._replace(cost=start.task.cost // 2))
+        for starts in (self.starts, self._by_tenant[start.task.tenant]):
+            starts[next(at for at, each in enumerate(starts) if each is start)] = corrected
+        self._world.invariants.checks["cost corrected"] += 1
+        return corrected.task.cost
+
     def size(self, limit: Limit, tenant: str) -> int:
         sizes, name = self._world.rules.limit_sizes, f"limit:{limit.name}"
         return max(limit.size, sizes.get((name, ""), 0), sizes.get((name, tenant), 0))

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.flow.flow_thread import IDLE_TICK_S, TICK_S, FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage, Signal
-from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.events import Event
 from quorate.cluster.node.lifecycle.instructions import Instruction
@@ -25,6 +24,7 @@ from tests.dispatch.invariants import Violation
 from tests.dispatch.kafka import PREFIX, Delayer, Producer, Scanner
 from tests.dispatch.ledger import Replica
 from tests.dispatch.workers import Workers
+from tests.life_invariants import check_invariants
 
 if TYPE_CHECKING:
     from tests.dispatch.world import World
@@ -41,10 +41,6 @@ class Inbox(FlowInbox):
 
     def put(self, event: Item) -> None:
         super().put(event)
-        self._on_put()
-
-    def done(self, keys: list[int]) -> None:
-        super().done(keys)
         self._on_put()
 
     def wake(self) -> None:
@@ -77,14 +73,11 @@ class Node:
             "executor": self.workers,
             "limits": SimpleNamespace(rules=lambda: world.rules, state=LimitsState),
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT),
-            "others": SimpleNamespace(directory=lambda: directory, are_upgraded=True),
+            "others": SimpleNamespace(directory=lambda: directory, are_upgraded=True, older_than=lambda _version: []),
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
-        self.flow = FlowThread(
-            FlowContext(**parts, cancels=self.keys.cancels, orders=self.keys.orders, permits=self.keys.permits),
-            *clients,
-            failed=print,
-        )
+        tables = {"cancels": self.keys.cancels, "orders": self.keys.orders, "permits": self.keys.permits}
+        self.flow = FlowThread(SimpleNamespace(**parts, **tables, failed=print), *clients)
         self.flow._delayer, self.flow._connection = self.delayer, self
         self.flow._queues._index.cache_bytes = world.scenario.cache_bytes
         self.life, self._deliveries = self.flow._tasks.life, Deliveries(world.ledger.machine)
@@ -129,6 +122,8 @@ class Node:
             "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
             "rereads": queues._rereads._open,
             "permits": len(self.flow._permits) or account._held or account._unconfirmed or bool(account),
+            "places": account._places or account._slice_ends_s,
+            "passed turns": tasks.state.predecessors or queues._ordering._passed,
             "limiting": list(limiting.waiters)
             or limiting.waiters.ready
             or limiting.waiters._by_subject
@@ -169,7 +164,7 @@ class Node:
             self._world.trace(f"{self.name} receives {news!r:.600}")
         flow._turn(items, now, self._world.wall_ms + self.clock_error_ms)
         try:
-            self.life.check_invariants()
+            check_invariants(self.life)
         except AssertionError as error:
             raise Violation(f"inconsistent tasks on {self.name}: {error}") from error
         tick_s = TICK_S if len(flow._tasks) or flow.waiting else IDLE_TICK_S

@@ -85,6 +85,7 @@ class State:
 
     rules: OperatorRules = field(default_factory=OperatorRules)
     orders: OrderTable = field(default_factory=OrderTable)
+    predecessors: dict[int, int] = field(default_factory=dict)
     in_flight: set[int] = field(default_factory=set)
     paused_kinds: set[str] = field(default_factory=set)
     cancelled: int = 0

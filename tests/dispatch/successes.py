@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.flow import gathering
 from quorate.cluster.node.flow.gathering import Gathering
-from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
-from quorate.executor import Guarantee, Limit
+from quorate.executor import Guarantee
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.scenario import PLAIN, Scenario, Submit
 
@@ -55,10 +54,8 @@ class SuccessChecker:
 
     def _why_urgent(self, key: int, ended_s: float) -> str:
         world, task = self._world, self._world.submits[key]
-        declared = world.handlers.get(task.handler)
         reasons = {
             "ordered": task.order,
-            "limited": declared and any(limit.concurrency and limit.scope == "cluster" for limit in declared.limits),
             "at-most-once": world.invariants.guarantee(key) is Guarantee.AT_MOST_ONCE,
             "awaited": ANNOUNCED_S < ended_s - self._awaited_s.get(key, ended_s) < gathering.AWAITED_S,
             "fresh": ended_s - task.at_s < FRESH_S and self._had_no_backlog(key, task),
@@ -84,10 +81,6 @@ def _ignoring(change: Any) -> tuple[Any, str, Any]:
     return Gathering, "can_wait", lambda self, record, now: _can_wait(self, change(record), now)
 
 
-def _despite_permits(self: TasksInFlight, keys: Any, now: float) -> bool:
-    return bool(keys) and all(self.gathering.can_wait(self.life.record(key), now) for key in keys)
-
-
 def _unordered(record: Any) -> Any:
     return record._replace(origin=record.origin._replace(queue=record.origin.queue._replace(ordered=False)))
 
@@ -106,10 +99,5 @@ GATHERING_MUTANTS = {
     "a-success-is-gathered-too-long": Mutant((gathering, "GATHER_S", 1.0), HELD, lambda seed: backlog(seed, 0.3)),
     "a-fresh-task-is-gathered": Mutant((gathering, "FRESH_S", 0.0), HELD, _fresh_beside_long),
     "an-ordered-task-is-gathered": Mutant(_ignoring(_unordered), HELD, _two_orders),
-    "a-limited-task-is-gathered": Mutant(
-        (TasksInFlight, "_can_gather", _despite_permits),
-        HELD,
-        lambda seed: backlog(seed, 0.3, limits=[Limit("four", concurrency=4)]),
-    ),
     "a-wait-is-not-announced": Mutant((gathering, "ANNOUNCE_AFTER_S", 60.0), HELD, lambda seed: backlog(seed, 0.6)),
 }

@@ -18,7 +18,7 @@ from quorate.executor.handlers.guarantee import checked_handler
 from quorate.executor.retries import as_shared
 from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
 from quorate.executor.running.runners.exit_statuses import LEASE_EXPIRED, KillReason, statuses_after_exit
-from quorate.executor.running.runners.messages import TasksDone, TasksEnded, TasksRecalled, WorkerReady
+from quorate.executor.running.runners.messages import TaskCost, TasksDone, TasksEnded, TasksRecalled, WorkerReady
 from quorate.executor.running.runners.runner import Runner
 from quorate.executor.running.system import gauges
 from quorate.executor.running.worker_process.lease_watch import LEASE_CHECK_S
@@ -57,9 +57,10 @@ class Workers(Executor):
     def __init__(self, world: World, node: Node, *, is_special: bool) -> None:
         super().__init__(
             workers=world.scenario.slots,
-            on_outcomes=node.inbox.put,
+            on_outcomes=node.inbox.ended,
             on_done=node.inbox.done,
             on_run_times=node.inbox.ran,
+            on_costs=node.inbox.corrected,
             on_capacity=node.inbox.wake,
             gather_gap_s=filling.GATHER_GAP_S,
         )
@@ -321,6 +322,9 @@ class Worker(Runner):
         wall_s, first = world.now - since_s, next(iter(call))
         sample = (wall_s, wall_s / 10, wall_s * 9 / 10)
         if outcome is None:
+            for number, task in call.items():
+                if (cost := world.invariants.limits.corrected_cost(self._workers.node, task.key)) is not None:
+                    self._report(TaskCost(number=number, cost=cost))
             if any(world.submits[task.key].has_result for task in call.values()):
                 outcome = Outcome(0, 0, Status.DONE, result=encode_value(1))
         elif len(call) > 1 and outcome.status is not Status.CANCELLED:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 
 from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Send, Start
+from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.values.task import Form, Lane, Task
 from tests.lanes.runner import Run, SimulatedRunner
 from tests.lanes.world import Observer, World
@@ -153,3 +154,13 @@ class TaskAccounting(Observer):
                 if some:
                     used += 1 if world.runners[number].form is Form.PROCESS else len(some)
         return used
+
+
+def check_counters(pool: Pool) -> None:
+    """Assert that a pool's counters match its runners' batches."""
+    batches = [batch for runner in pool.runners.values() for batch in runner.batches]
+    assert pool.busy == sum(runner.busy for runner in pool.runners.values()), "busy"
+    working = [batch for batch in batches if not batch.is_lent]
+    assert pool.lent == len(batches) - len(working), "lent"
+    assert pool.running_long == sum(batch.is_long for batch in working), "running_long"
+    assert pool.running_unknown == sum(batch.is_unknown for batch in working), "running_unknown"

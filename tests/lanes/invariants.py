@@ -29,7 +29,7 @@ from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.pools.runner_load import RunnerState
 from quorate.executor.scheduling.pools.sizing import IO_PROCESSES_MAX
 from quorate.executor.values.task import Form, Lane, Task
-from tests.lanes.accounting import SentBatch, TaskAccounting, Violation
+from tests.lanes.accounting import SentBatch, TaskAccounting, Violation, check_counters
 from tests.lanes.world import SILENT_S, World
 
 REPAIR_S = 1.0  # time to notice (50 ms), start a process (120 ms) and wait out a backoff
@@ -119,7 +119,7 @@ class Invariants(TaskAccounting):
     def turned(self, world: World) -> None:
         try:
             for pool in world.scheduler.pools.values():
-                pool.check_invariants()
+                check_counters(pool)
                 batches = [batch for runner in pool.runners.values() for batch in runner.batches]
                 short = [batch for batch in batches if not (batch.is_long or batch.is_unknown or batch.is_lent)]
                 load = sum(batch.left * batch.task_load for batch in short)

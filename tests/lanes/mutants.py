@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any
 
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
 from quorate.executor.scheduling.lanes.handler_use import HandlerUse
 from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
 from quorate.executor.scheduling.overrun_watch import OverrunWatch
 from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.pools.staffing import Staffing
-from quorate.executor.scheduling.pools.upkeep import Upkeep
+from quorate.executor.scheduling.pools.upkeep import PoolUpkeep
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
 
@@ -50,11 +50,11 @@ def _any_next(self: Sender, pool: Pool, now: float) -> Any:
 
 
 def _short_then_long(self: Sender, pool: Pool, now: float) -> Any:
-    long = self._best_long(pool, now) if pool.may_start_long() else None
+    long = self._best_known(pool.long_lanes, now) if pool.may_start_long() else None
     return self._best_short(pool, now) or long
 
 
-def _forget_returned(self: Backlog, *args: Any, **options: Any) -> None:
+def _forget_returned(self: SchedulerBacklog, *args: Any, **options: Any) -> None:
     return None
 
 
@@ -76,7 +76,7 @@ def _took_without_count(self: LaneQueue, queue: HandlerQueue, count: int, *, is_
         self._active[queue.handler] -= 1
 
 
-def _tick_without_hello_limit(self: Upkeep, now: float) -> None:
+def _tick_without_hello_limit(self: PoolUpkeep, now: float) -> None:
     self.activate_needed_pools()
     for pool in self.pools.values():
         if pool.arrivals.update_rates(now):
@@ -92,18 +92,18 @@ MUTANTS: dict[str, Mutant] = {
     "spares stay": _mutant(Staffing, "shed", lambda self, *rest: None),
     "no ageing": _mutant(HandlerQueue, "head", _head_without_age),
     "long work only when nothing short waits": _mutant(Sender, "_next", _short_then_long),
-    "returned tasks are forgotten": _mutant(Backlog, "put_back", _forget_returned),
+    "returned tasks are forgotten": _mutant(SchedulerBacklog, "put_back", _forget_returned),
     "no limits": _mutant(HandlerUse, "free", lambda self, queue: 64),
-    "lane limits do not hold": _mutant(Backlog, "lane_free", lambda self, lane: 64),
-    "blocked for ever": _mutant(Backlog, "unblock_queues", lambda self, use, now: None),
-    "memory is not guarded": _mutant(Upkeep, "update_pressure", lambda self, *rest: None),
+    "lane limits do not hold": _mutant(SchedulerBacklog, "lane_free", lambda self, lane: 64),
+    "blocked for ever": _mutant(SchedulerBacklog, "unblock_queues", lambda self, use, now: None),
+    "memory is not guarded": _mutant(PoolUpkeep, "update_pressure", lambda self, *rest: None),
     "no hard time-outs": _mutant(OverrunWatch, "_enforce_hard_timeout", lambda self, *rest: None),
     "unknown is not bounded": _mutant(Pool, "may_start_unknown", lambda self: True),
     "unknown waits for known": _mutant(Pool, "may_start_unknown", lambda self: False),
     "sent behind anything": _mutant(Pool, "pick_runner_to_send_ahead", _ahead_of_anything),
-    "labels move no queue": _mutant(Backlog, "relabel", lambda self, *rest: None),
+    "labels move no queue": _mutant(SchedulerBacklog, "relabel", lambda self, *rest: None),
     "niced runners idle": _mutant(Pool, "has_free_slot", _only_quick_places),
-    "the silent are awaited": _mutant(Upkeep, "tick", _tick_without_hello_limit),
+    "the silent are awaited": _mutant(PoolUpkeep, "tick", _tick_without_hello_limit),
     "nothing is recalled": _mutant(OverrunWatch, "_recall", lambda *rest: None),
     "dead runners are not replaced": _mutant(
         Scheduler, "gone", lambda self, runner, now, **rest: self._runners.pop(runner, None)

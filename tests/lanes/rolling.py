@@ -8,7 +8,7 @@ from typing import Any
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.scheduling.pools.instructions import Instruction, Send, Start
 from quorate.executor.values.task import Form
-from tests.lanes.accounting import Violation
+from tests.lanes.accounting import Violation, check_counters
 from tests.lanes.faults import inject
 from tests.lanes.plan import Plan
 from tests.lanes.runner import SimulatedRunner
@@ -77,7 +77,7 @@ class SourceInvariants(Observer):
 
     def turned(self, world: World) -> None:
         for pool in world.scheduler.pools.values():
-            pool.check_invariants()
+            check_counters(pool)
         processes = [pool for pool in world.scheduler.pools.values() if pool.form is Form.PROCESS]
         alive = sum(len(pool.alive()) for pool in processes)
         most = sum(pool.slots + pool.spares_max + 1 for pool in processes)

@@ -7,6 +7,7 @@ import pytest
 from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
 from quorate.executor.scheduling.pools.instructions import Instruction
 from quorate.executor.values.task import Lane, Task
+from tests.lanes.accounting import check_counters
 from tests.lanes.mutants import patched
 from tests.lanes.plan import Plan, Stream, fixed, kind
 from tests.lanes.runner import Run, SimulatedRunner
@@ -29,7 +30,7 @@ class Shares(Observer):
 
     def instructed(self, world: World, instruction: Instruction) -> None:
         for pool in world.scheduler.pools.values():
-            pool.check_invariants()
+            check_counters(pool)
 
     def turned(self, world: World) -> None:
         world.is_over = world.now > UNTIL_S

@@ -41,7 +41,7 @@ def main() -> None:
 
 def _shorten(ledgers: list[KeyService]) -> None:
     """Shorten the node's timeouts, and append its `KeyService` to `ledgers` when it is created."""
-    from quorate.cluster.node import node
+    from quorate.cluster.node import parts
     from quorate.cluster.node.lifecycle import run_rules as runs
 
     def make(*arguments: Any, **options: Any) -> KeyService:
@@ -49,7 +49,8 @@ def _shorten(ledgers: list[KeyService]) -> None:
         return ledgers[-1]
 
     runs.CHECK_FOR_S = CHECK_FOR_S
-    node.KeyService = make  # type: ignore[misc,assignment]
+    assert parts.KeyService is KeyService, "the node creates its ledger in another module"
+    parts.KeyService = make  # type: ignore[misc,assignment]
 
 
 def _observe(marked: Marked) -> None:

@@ -132,7 +132,7 @@ def _members(kind: type) -> dict[str, Any]:
             continue
         if isinstance(value, (staticmethod, classmethod)):
             value = getattr(kind, name)
-        if inspect.isroutine(value):
+        if inspect.isroutine(value) and callable(value):  # a `cached_property` is not callable
             members[f"{name}()"] = _arguments(value)
         else:
             members[name] = "attribute"

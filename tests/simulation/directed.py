@@ -12,10 +12,8 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.consensus import operations
-from quorate.consensus.ledger.commands import BASELINE_OPCODE_MAX, Entry, Opcode, encode_entry
+from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.replica.group_commit import REGULAR_URGENT
-from quorate.consensus.replica.replica import PING_EVERY_S
-from quorate.consensus.replica.state_hashes import CHECKPOINT_ENTRIES
 from tests.simulation.checkers.calls import CallOutcome, CallRecord
 from tests.simulation.checkers.raft import Violation
 from tests.simulation.machines.node import SimNode
@@ -398,28 +396,6 @@ def c6_an_expired_call_is_not_proposed(scenario: Scenario) -> None:
         raise Violation("I8", f"a call was first proposed after its deadline, and is {late.outcome.value}")
 
 
-def d6_a_new_command_waits_for_the_last_old_node(scenario: Scenario) -> None:
-    """D6: a unique value is freed while one of three nodes still runs version 0.1, which is then upgraded."""
-    leader = scenario.leader()
-    old = scenario.others(leader)[0]
-    old.replica.newest_opcode = BASELINE_OPCODE_MAX
-    del old.ledger._by_opcode[Opcode.UNBIND]
-    scenario.advance(2 * PING_EVERY_S)
-    call = scenario.cluster.workload.call
-    for operation in (operations.reserve(5), operations.bind("order:42", 1, 1 << 50), operations.execute([1])):
-        scenario.committed([call(leader, "prepare", operation, CALL_S)])
-    refused = call(leader, "unbind", operations.unbind("order:42"), CALL_S)
-    scenario.committed(scenario.one_by_one(leader, 2 * CHECKPOINT_ENTRIES))  # the states of all nodes are compared
-    if refused.outcome is CallOutcome.REFUSED and old.name not in refused.why:
-        raise Violation("I16", f"it is not said who has to be updated: {refused.why}")
-    old.crash(power=False)
-    old.start()
-    scenario.advance(2 * PING_EVERY_S)
-    freed = call(leader, "unbind", operations.unbind("order:42"), CALL_S)
-    scenario.committed([freed])
-    scenario.committed(scenario.one_by_one(leader, 2 * CHECKPOINT_ENTRIES))
-
-
 def e1_diverged_logs_converge_quickly(scenario: Scenario) -> None:
     """E1: the only two live nodes, 120 ms apart, have long uncommitted log tails from different terms."""
     first = scenario.leader()
@@ -459,7 +435,6 @@ SCENARIOS: dict[str, tuple[Callable[[Scenario], None], int]] = {  # (script, num
     "B10": (b10_an_empty_disk_elects_nobody_who_lacks_entries, 3),
     "C3": (c3_a_restarted_node_gets_no_old_answers, 3),
     "C6": (c6_an_expired_call_is_not_proposed, 3),
-    "D6": (d6_a_new_command_waits_for_the_last_old_node, 3),
     "E1": (e1_diverged_logs_converge_quickly, 3),
 }
 

@@ -29,7 +29,6 @@ BREAKS = {  # scenario -> the invariant that its mutant violates
     "B10": "I3",
     "C3": "I6",
     "C6": "I8",
-    "D6": "I4",
     "E1": "I16",
 }
 

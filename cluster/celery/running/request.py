@@ -67,13 +67,11 @@ class Request:
     def correlation_id(self) -> str | None:
         return self.id
 
+    task_id = correlation_id
+
     @property
     def hostname(self) -> str:
         return socket.gethostname()
-
-    @property
-    def task_id(self) -> str | None:
-        return self.id
 
     def __getattr__(self, name: str) -> Any:
         headers = vars(self).get("headers", {})

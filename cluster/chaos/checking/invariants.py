@@ -5,7 +5,7 @@ Each invariant has a stable name, which is its key in `INVARIANTS`, and a title 
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from quorate.cluster.chaos.checking import checkers, fan_outs
@@ -19,7 +19,7 @@ class Invariant(NamedTuple):
     """The title that reports show for an invariant, and the checker that finds its violations."""
 
     title: str
-    find: Callable[[History], list[Violation]]
+    find: Callable[[History], Iterable[Violation]]
 
 
 USER_HANDLER_INVARIANT = "your handler's effects are what it promises"
@@ -98,7 +98,9 @@ def check_invariants(history: History) -> dict[str, list[Violation]]:
         USER_HANDLER_INVARIANT: history.user_effect_counts is not None,
         OFFSETS_INVARIANT: bool(history.offset_samples),
     }
-    return {name: invariant.find(history) for name, invariant in INVARIANTS.items() if has_evidence.get(name, True)}
+    return {
+        name: list(invariant.find(history)) for name, invariant in INVARIANTS.items() if has_evidence.get(name, True)
+    }
 
 
 def title_of(name: str) -> str:

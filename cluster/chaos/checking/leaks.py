@@ -10,6 +10,7 @@ from pathlib import Path
 import psutil
 
 from quorate.cluster.chaos.injection.machines import STATE_FILE_VARIABLE
+from quorate.cluster.local.processes import is_alive
 
 # Two to three times what a node uses after working for a while.
 DESCRIPTORS_MAX = 1_000
@@ -49,9 +50,6 @@ def _started_in(folder: Path) -> list[psutil.Process]:
     found: list[psutil.Process] = []
     for process in psutil.process_iter():
         with suppress(psutil.Error):
-            if (
-                process.environ().get(STATE_FILE_VARIABLE, "").startswith(f"{folder}/")
-                and process.status() != psutil.STATUS_ZOMBIE
-            ):
+            if process.environ().get(STATE_FILE_VARIABLE, "").startswith(f"{folder}/") and is_alive(process):
                 found.append(process)
     return found

@@ -70,10 +70,7 @@ def keys_with_effects(history: History) -> set[int]:
 
 def first_effect_times(effects: Iterable[Effect | Transfer]) -> dict[int, float]:
     """Return the time of each task's earliest effect, by key."""
-    first_times: dict[int, float] = {}
-    for effect in effects:
-        first_times[effect.key] = min(effect.at_s, first_times.get(effect.key, effect.at_s))
-    return first_times
+    return {effect.key: effect.at_s for effect in sorted(effects, key=lambda effect: effect.at_s, reverse=True)}
 
 
 def is_settled(task_type: TaskType, state: TaskState) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.history import Effect, History, TaskType
@@ -26,7 +26,7 @@ def tenant_of(number: int) -> str:
     return f"tenant-{number % TENANTS}"
 
 
-def find_over_quota(history: History) -> list[Violation]:
+def find_over_quota(history: History) -> Iterable[Violation]:
     """Find runs that exceeded a named limit. Interrupted runs left no effect and are not counted."""
     raised_s = history.backlog_released_s or math.inf
     limited = (each for each in history.effects if each.task_type is TaskType.QUOTA and each.began_s < raised_s)
@@ -52,7 +52,7 @@ def _over_rate(history: History, runs: list[Effect]) -> Iterator[Violation]:
             message = (
                 f"{used} units were used by time {run.began_s:.3f}, but the limit is {TOKENS.describe(TOKENS.size)}"
             )
-            yield Violation(message=message, keys=(run.key,))
+            yield Violation(message, run.key)
 
 
 def _over_concurrency(runs: list[Effect]) -> Iterator[Violation]:
@@ -61,5 +61,5 @@ def _over_concurrency(runs: list[Effect]) -> Iterator[Violation]:
         tenant = tenant_of(run.number)
         if tenant in previous and run.began_s < previous[tenant].at_s:
             message = f"two tasks of {tenant} ran concurrently at time {run.began_s:.3f}, but its limit is 1"
-            yield Violation(message=message, keys=(previous[tenant].key, run.key))
+            yield Violation(message, previous[tenant].key, run.key)
         previous[tenant] = run

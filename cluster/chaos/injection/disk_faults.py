@@ -2,9 +2,6 @@
 
 A chaos run calls `begin` to inject a fault into the nodes in `names`, and `end` to undo it. `sandbox` is the run's
 temporary cluster.
-
-Every fault has a `name`, a `target` from which the nodes are chosen, a range `lasts_s` for its duration, an estimate
-`recovery_s` of how long ending it takes, and the operator actions that may run meanwhile (`allowed_maintenance`).
 """
 
 from __future__ import annotations
@@ -12,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.chaos.injection.faults import DOWN_S, INSTANT, NO_RESTARTS, PAUSED_S, TargetUnavailable
-from quorate.cluster.chaos.injection.plan import Maintenance, Target
+from quorate.cluster.chaos.injection.faults import DOWN_S, INSTANT, Fault, TargetUnavailable
+from quorate.cluster.chaos.injection.plan import Maintenance
 from quorate.cluster.chaos.sandbox import Sandbox
 
 # For faults that destroy copies of the ledger. If a member were removed meanwhile, the remaining intact copies might no
@@ -21,20 +18,17 @@ from quorate.cluster.chaos.sandbox import Sandbox
 NO_MAINTENANCE = ()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class RefuseWrites:
+@dataclass(frozen=True, kw_only=True)
+class RefuseWrites(Fault):
     """Makes ledger writes fail with `write_errno`, or flushes with `flush_errno`.
 
     After a failed flush, the data may or may not be stored. The node must exit, and is restarted on a working disk.
     """
 
-    name: str
     write_errno: int = 0
     flush_errno: int = 0
-    target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
     recovery_s: float = 3.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
@@ -49,16 +43,14 @@ class RefuseWrites:
             sandbox.start(names)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WipeDisk:
+@dataclass(frozen=True, kw_only=True)
+class WipeDisk(Fault):
     """Kills a node and restarts it without its ledger.
 
     The fault ends when the node has copied the ledger from the others, because losing a second copy before then could
     destroy the ledger.
     """
 
-    name: str
-    target: Target = Target.NODE
     lasts_s: tuple[float, float] = DOWN_S
     recovery_s: float = 5.0
     allowed_maintenance: tuple[Maintenance, ...] = NO_MAINTENANCE
@@ -74,15 +66,13 @@ class WipeDisk:
         sandbox.await_ledgers(names)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class CorruptDisk:
+@dataclass(frozen=True, kw_only=True)
+class CorruptDisk(Fault):
     """Kills a node and flips one bit of its journal.
 
     A node that reports the damage is restarted without its ledger.
     """
 
-    name: str
-    target: Target = Target.NODE
     lasts_s: tuple[float, float] = INSTANT
     recovery_s: float = 5.0
     allowed_maintenance: tuple[Maintenance, ...] = NO_MAINTENANCE
@@ -98,17 +88,13 @@ class CorruptDisk:
             sandbox.start_damaged(name)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DegradeDisk:
+@dataclass(frozen=True, kw_only=True)
+class DegradeDisk(Fault):
     """Makes a node's ledger disk temporarily full or slow. The node must recover without a restart."""
 
-    name: str
     is_full: bool = False
     flush_s: float = 0.0
-    target: Target = Target.NODE
-    lasts_s: tuple[float, float] = PAUSED_S
     recovery_s: float = 1.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:

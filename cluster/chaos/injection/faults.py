@@ -1,19 +1,17 @@
 """Defines the process, network, resource and clock faults, each of which is undone when its time is over.
 
-A chaos run calls `begin` to inject a fault into `sandbox`, its temporary cluster, and `end` to undo it. Every fault has
-a `name`, a `target` from which the nodes are chosen, a range `lasts_s` for its duration, an estimate `recovery_s` of
-how long ending it takes, and the operator actions that may run meanwhile (`allowed_maintenance`).
+A chaos run calls `begin` to inject a fault into `sandbox`, its temporary cluster, and `end` to undo it.
 
-To add a fault, write a class that implements `Fault` and list it in `kinds.py`. Faults never overlap, so an instance
+To add a fault, write a subclass of `Fault` and list it in `kinds.py`. Faults never overlap, so an instance
 can keep state between `begin` and `end`, such as the processes that it stopped.
 """
 
 from __future__ import annotations
 
 import signal
+from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Protocol
 
 import psutil
 
@@ -25,13 +23,10 @@ from quorate.cluster.local.processes import send_signal
 
 # Ranges from which the planner draws a fault's duration, in seconds.
 DOWN_S = (0.2, 6.0)  # for a process that is killed or exits
-# For most other faults, which may thus be shorter or longer than a Raft election and Kafka's session timeout (6 s).
-PAUSED_S = (0.5, 10.0)
 # For a frozen node. After 11 s it loses its lease, and others take over the tasks that its workers still run.
 FROZEN_S = (0.5, 20.0)
 INSTANT = (0.0, 0.0)
 ANY_MAINTENANCE = tuple(Maintenance)
-NO_RESTARTS = (Maintenance.MEMBERS,)  # only membership changes, for faults that a restart of the node would undo
 CUT = Rule(cut=True)
 DELAYED = Rule(delay_s=0.1, jitter_s=0.1)  # a round trip of 0.2 to 0.4 s; the election timeout is at least 0.4 s
 LOSSY = Rule(loss=0.1)
@@ -42,42 +37,33 @@ class TargetUnavailable(Exception):
     """The target of the fault is not available now, so the fault is skipped."""
 
 
-class Fault(Kind, Protocol):
-    """A fault that affects the nodes in `names`. `begin` may raise `TargetUnavailable`; `end` is always called.
+class Fault(Kind, ABC):
+    """A fault that affects the nodes in `names`. `begin` may raise `TargetUnavailable`; `end` is always called."""
 
-    `Kind` declares the attributes that every fault has.
-    """
-
+    @abstractmethod
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None: ...
-    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None: ...
+
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
+        """Start the nodes that are not running, which is how most faults end."""
+        sandbox.start(names)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Kill:
+@dataclass(frozen=True, kw_only=True)
+class Kill(Fault):
     """Kills nodes with SIGKILL, and restarts them when the fault ends."""
 
-    name: str
-    target: Target
     lasts_s: tuple[float, float] = DOWN_S
-    recovery_s: float = 0.5
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         sandbox.kill(names)
 
-    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
-        sandbox.start(names)
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Pause:
+@dataclass(frozen=True, kw_only=True)
+class Pause(Fault):
     """Freezes nodes with SIGSTOP until the fault ends. Their workers keep running."""
 
-    name: str
-    target: Target
     lasts_s: tuple[float, float] = FROZEN_S
     recovery_s: float = 0.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         sandbox.signal(names, signal.SIGSTOP)
@@ -86,16 +72,12 @@ class Pause:
         sandbox.signal(names, signal.SIGCONT)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SignalWorker:
+@dataclass(frozen=True, kw_only=True)
+class SignalWorker(Fault):
     """Sends a signal to one worker process of a node, and SIGCONT when the fault ends."""
 
-    name: str
     signum: signal.Signals
-    lasts_s: tuple[float, float]
-    target: Target = Target.NODE
     recovery_s: float = 0.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
     _signaled: list[psutil.Process] = field(default_factory=list, compare=False)
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
@@ -110,29 +92,22 @@ class SignalWorker:
             send_signal(self._signaled.pop(), signal.SIGCONT)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Restart:
+@dataclass(frozen=True, kw_only=True)
+class Restart(Fault):
     """Shuts a node down gracefully, as an orchestrator would, and starts it again."""
 
-    name: str
-    target: Target = Target.NODE
     lasts_s: tuple[float, float] = INSTANT
     recovery_s: float = 3.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
             sandbox.restart(name)
 
-    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
-        sandbox.start(names)
 
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KillBroker:
+@dataclass(frozen=True, kw_only=True)
+class KillBroker(Fault):
     """Kills the first broker, and restarts it with its data."""
 
-    name: str
     target: Target = Target.BROKER
     lasts_s: tuple[float, float] = (0.2, 4.0)
     recovery_s: float = 6.0
@@ -145,13 +120,11 @@ class KillBroker:
         sandbox.brokers.start()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class PauseBroker:
+@dataclass(frozen=True, kw_only=True)
+class PauseBroker(Fault):
     """Freezes the first broker. Connections stay open without responses, and Kafka sessions may time out."""
 
-    name: str
     target: Target = Target.BROKER
-    lasts_s: tuple[float, float] = PAUSED_S
     recovery_s: float = 2.0
     allowed_maintenance: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
@@ -162,14 +135,12 @@ class PauseBroker:
         sandbox.brokers.signal_first(signal.SIGCONT)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class KillRelay:
+@dataclass(frozen=True, kw_only=True)
+class KillRelay(Fault):
     """Kills the relay, which submits the tasks in the outbox table, and restarts it when the fault ends."""
 
-    name: str
     target: Target = Target.RELAY
     lasts_s: tuple[float, float] = DOWN_S
-    recovery_s: float = 0.5
     allowed_maintenance: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
@@ -179,11 +150,10 @@ class KillRelay:
         sandbox.orders.start_relay()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FailOver:
+@dataclass(frozen=True, kw_only=True)
+class FailOver(Fault):
     """Kills a broker that has unreplicated records. Another takes over, and the killed one returns as a follower."""
 
-    name: str
     target: Target = Target.BROKER
     lasts_s: tuple[float, float] = (4.0, 12.0)  # the controller notices after 3 s
     recovery_s: float = 6.0
@@ -196,19 +166,15 @@ class FailOver:
         sandbox.brokers.start()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class DisruptNetwork:
+@dataclass(frozen=True, kw_only=True)
+class DisruptNetwork(Fault):
     """Cuts or degrades some of the nodes' network links.
 
     A cut is silent: connections stay open, and the data is delivered afterward unless its sender has given up.
     """
 
-    name: str
-    target: Target
     directions: Direction = Direction.ALL
     rule: Rule = CUT
-    lasts_s: tuple[float, float] = PAUSED_S
-    recovery_s: float = 0.5
     allowed_maintenance: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
@@ -218,14 +184,12 @@ class DisruptNetwork:
         sandbox.network.heal()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ResetConnections:
+@dataclass(frozen=True, kw_only=True)
+class ResetConnections(Fault):
     """Resets the nodes' connections once, as a restarted firewall would."""
 
-    name: str
     target: Target = Target.ALL_NODES
     lasts_s: tuple[float, float] = INSTANT
-    recovery_s: float = 0.5
     allowed_maintenance: tuple[Maintenance, ...] = ANY_MAINTENANCE
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
@@ -235,15 +199,8 @@ class ResetConnections:
         pass
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExhaustDescriptors:
+class ExhaustDescriptors(Fault):
     """Prevents a node from opening file descriptors, and resets its connections so that it needs new ones."""
-
-    name: str
-    target: Target = Target.NODE
-    lasts_s: tuple[float, float] = PAUSED_S
-    recovery_s: float = 0.5
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         if not {view.name for view in sandbox.views()}.issuperset(names):
@@ -258,18 +215,14 @@ class ExhaustDescriptors:
         sandbox.lift_limits()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExhaustMemory:
+@dataclass(frozen=True, kw_only=True)
+class ExhaustMemory(Fault):
     """Denies a node more memory while it has to reconnect and receive large submits.
 
     The node may exit when an allocation fails, and is then restarted.
     """
 
-    name: str
-    target: Target = Target.NODE
-    lasts_s: tuple[float, float] = PAUSED_S
     recovery_s: float = 3.0
-    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in names:
@@ -283,19 +236,16 @@ class ExhaustMemory:
         sandbox.start(names)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class SetClock:
+@dataclass(frozen=True, kw_only=True)
+class SetClock(Fault):
     """Makes a node's wall clock jump by `ahead_s`, or drift, until the fault ends.
 
     `max_error_s` is an upper bound on the resulting clock error, for which the checks of the run allow.
     """
 
-    name: str
     ahead_s: float = 0.0
     drift: float = 0.0  # seconds gained per second
     max_error_s: float = 2.0
-    target: Target = Target.NODE
-    lasts_s: tuple[float, float] = PAUSED_S
     recovery_s: float = 0.0
     allowed_maintenance: tuple[Maintenance, ...] = ANY_MAINTENANCE
 

@@ -14,7 +14,6 @@ from quorate.cluster.chaos.injection.faults import (
     DELAYED,
     INSTANT,
     LOSSY,
-    PAUSED_S,
     THROTTLED,
     DisruptNetwork,
     ExhaustDescriptors,
@@ -33,6 +32,7 @@ from quorate.cluster.chaos.injection.faults import (
 )
 from quorate.cluster.chaos.injection.network import Direction
 from quorate.cluster.chaos.injection.plan import Target
+from quorate.cluster.chaos.injection.silent_peers import SilenceBroker, SuspendClient
 
 SLOW_FLUSH_S = 0.3  # just below the shortest election timeout, which is 0.4 s
 
@@ -46,7 +46,7 @@ KINDS: tuple[Fault, ...] = (
     Pause(name="pause a majority", target=Target.MAJORITY),
     Pause(name="pause all nodes", target=Target.ALL_NODES),
     SignalWorker(name="kill a worker", signum=signal.SIGKILL, lasts_s=INSTANT),
-    SignalWorker(name="pause a worker", signum=signal.SIGSTOP, lasts_s=PAUSED_S),
+    SignalWorker(name="pause a worker", signum=signal.SIGSTOP),
     KillBroker(name="kill the broker"),
     PauseBroker(name="pause the broker"),
     KillRelay(name="kill the relay of the outbox"),
@@ -79,5 +79,6 @@ KINDS: tuple[Fault, ...] = (
     SetClock(name="set the clock of a node ahead", ahead_s=2.0),
     SetClock(name="set the clock of a node back", ahead_s=-2.0),
     SetClock(name="drift the clock of a node", drift=0.1),
+    SuspendClient(name="suspend a client"),
 )
-MULTI_BROKER_KINDS: tuple[Fault, ...] = (FailOver(name="fail over a broker"),)
+MULTI_BROKER_KINDS: tuple[Fault, ...] = (FailOver(name="fail over a broker"), SilenceBroker(name="silence a broker"))

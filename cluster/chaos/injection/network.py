@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Mapping, Sequence
-from types import TracebackType
 
 from quorate.cluster.chaos.injection.proxy import Pair, Proxy, Rule
 from quorate.cluster.local.node_command import HOST
@@ -52,7 +51,7 @@ class Network:
         self._to_kafka.start()
         return self
 
-    def __exit__(self, *_: type[BaseException] | BaseException | TracebackType | None) -> None:
+    def __exit__(self, *_: object) -> None:
         self._between_nodes.stop()
         self._to_kafka.stop()
 

@@ -11,10 +11,11 @@ import enum
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Protocol
 
 GAP_S = (0.5, 6.0)  # range of the pause between two faults, often shorter than the cluster's recovery
 FIRST_AFTER_S = 1.0
+# The duration of most faults: shorter or longer than a Raft election and Kafka's session timeout (6 s).
+PAUSED_S = (0.5, 10.0)
 RESTART_S = 15.0  # approximate time for one node to finish its slow tasks and restart
 
 
@@ -36,29 +37,27 @@ class Maintenance(enum.StrEnum):
     ROLL = "all nodes are restarted one by one"
 
 
+NO_RESTARTS = (Maintenance.MEMBERS,)  # only membership changes, for faults that a restart of the node would undo
 # The probability of each action during a fault that allows it. A rolling restart takes as long as five faults.
 MAINTENANCE_PROBABILITY = {Maintenance.MEMBERS: 0.25, Maintenance.ROLL: 0.06}
 
 
-class Kind(Protocol):
+@dataclass(frozen=True, kw_only=True)
+class Kind:
     """The properties of a kind of fault that the planner needs.
 
     Attributes:
+        target: The part of the cluster from which the nodes are chosen.
         lasts_s: The minimum and maximum duration of the fault.
         recovery_s: Roughly how long ending the fault takes on a busy machine.
         allowed_maintenance: The operator actions that may run during the fault.
     """
 
-    @property
-    def name(self) -> str: ...
-    @property
-    def target(self) -> Target: ...
-    @property
-    def lasts_s(self) -> tuple[float, float]: ...
-    @property
-    def recovery_s(self) -> float: ...
-    @property
-    def allowed_maintenance(self) -> tuple[Maintenance, ...]: ...
+    name: str
+    target: Target = Target.NODE
+    lasts_s: tuple[float, float] = PAUSED_S
+    recovery_s: float = 0.5
+    allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,14 +109,8 @@ def plan_faults(kinds: Sequence[Kind], *, seed: int, length_s: float, nodes: int
 def _choose_maintenance(kind: Kind, rng: random.Random, nodes: int, *, left_s: float) -> Maintenance | None:
     """Draw at most one action that the fault allows and that is possible in the `left_s` seconds left."""
     fits = {Maintenance.MEMBERS: nodes > 1, Maintenance.ROLL: left_s >= nodes * RESTART_S}
-    return next(
-        (
-            action
-            for action in kind.allowed_maintenance
-            if fits[action] and rng.random() < MAINTENANCE_PROBABILITY[action]
-        ),
-        None,
-    )
+    possible = (action for action in kind.allowed_maintenance if fits[action])
+    return next((action for action in possible if rng.random() < MAINTENANCE_PROBABILITY[action]), None)
 
 
 def _choose_nodes(target: Target, rng: random.Random, nodes: int) -> tuple[int, ...]:

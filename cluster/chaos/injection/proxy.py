@@ -18,7 +18,7 @@ import struct
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
-from types import TracebackType
+from functools import partial
 from typing import Any
 
 from quorate.consensus.transport.frames import FrameReader
@@ -100,11 +100,8 @@ class Proxy:
         self.start()
         return self
 
-    def __exit__(self, *_: type[BaseException] | BaseException | TracebackType | None) -> None:
+    def __exit__(self, *_: object) -> None:
         self.stop()
-
-    def set_rule(self, sender: str, receiver: str, rule: Rule) -> None:
-        self.set_rules({(sender, receiver): rule})
 
     def set_rules(self, rules: Mapping[Pair, Rule]) -> None:
         """Replace the rules of these pairs atomically."""
@@ -129,14 +126,8 @@ class Proxy:
 
     async def _listen(self) -> None:
         for public, bind in self._nodes.items():
-            host, port = _split(public)
-
-            async def accept(
-                reader: asyncio.StreamReader, writer: asyncio.StreamWriter, public: str = public, bind: str = bind
-            ) -> None:
-                await self._serve(public, bind, reader, writer)
-
-            self._servers.append(await asyncio.start_server(accept, host, port, limit=CHUNK_BYTES))
+            serve = partial(self._serve, public, bind)
+            self._servers.append(await asyncio.start_server(serve, *_split(public), limit=CHUNK_BYTES))
 
     async def _close(self) -> None:
         for server in self._servers:
@@ -152,8 +143,7 @@ class Proxy:
     async def _set_rules(self, rules: dict[Pair, Rule]) -> None:
         for pair, rule in rules.items():
             self._rules[pair] = rule
-            changed = self._changed.pop(pair, None)
-            if changed is not None:
+            if (changed := self._changed.pop(pair, None)) is not None:
                 changed.set()
 
     async def _reset(self, one: str, other: str) -> int:

@@ -11,6 +11,7 @@ from pathlib import Path
 from quorate.cluster.chaos.checking.history import TaskType
 from quorate.cluster.chaos.load.workload import read_effects
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.views import DeadFilter
 
@@ -31,12 +32,11 @@ class DeadRetries:
 
     def await_effects(self, numbers: Set[int], effects: Path, deadline: float) -> None:
         """Wait until the submits with these numbers have taken effect and the retries have finished, or `deadline`."""
-        while time.monotonic() < deadline:
+        for _ in polling(deadline - time.monotonic(), POLL_S):
             if numbers <= {effect.number for effect in read_effects(effects) if effect.task_type is TaskType.RETRIED}:
                 with suppress(QuorateError):
                     self._client.wait(list(self.new_keys), POLL_S)
                     return
-            time.sleep(POLL_S)
 
     def stop(self) -> None:
         self._stopping.set()

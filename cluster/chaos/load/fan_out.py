@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
@@ -13,6 +12,7 @@ from quorate.cluster.chaos.checking.fan_outs import PARTS
 from quorate.cluster.chaos.checking.history import TaskType
 from quorate.cluster.chaos.load.effects import RETRY, write_effect
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.executor import Context, handler
 
 TIMEOUT_S = 5.0  # after this, the parent fails and is retried, perhaps on a node that is not cut off
@@ -74,8 +74,6 @@ def chaos_doomed(effects: str, number: int) -> None:
 
 def _await_hook(effects: str, number: int) -> None:
     """Only the cluster knows the hook's key, so look for its effect."""
-    deadline = time.monotonic() + TIMEOUT_S
-    while f" {number} {TaskType.HOOK.value}\n" not in Path(effects).read_text(encoding="utf-8"):
-        if time.monotonic() > deadline:
-            raise TimeoutError("the on_dead task has not run")
-        time.sleep(POLL_S)
+    line = f" {number} {TaskType.HOOK.value}\n"
+    if not any(line in Path(effects).read_text(encoding="utf-8") for _ in polling(TIMEOUT_S, POLL_S)):
+        raise TimeoutError("the on_dead task has not run")

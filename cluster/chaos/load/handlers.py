@@ -30,6 +30,12 @@ def chaos_append(effects: str, task_type: str, number: int, work_s: float, conte
     _append(effects, task_type, number, work_s, context)
 
 
+@handler(lane="io-short", guarantee="at-least-once", retry=RETRY)
+def chaos_probe(size: int) -> bytes | None:
+    """Return a result of this size, or None. Faults use it to see whether a node answers."""
+    return bytes(size) or None
+
+
 @handler(lane="cpu-short", guarantee="at-most-once")
 def chaos_at_most_once(effects: str, task_type: str, number: int, work_s: float, context: Context) -> None:
     _append(effects, task_type, number, work_s, context)

@@ -14,6 +14,7 @@ from quorate.cluster.chaos.checking.history import TaskType
 from quorate.cluster.chaos.checking.quotas import SEATS, TOKENS
 from quorate.cluster.chaos.load.workload import BACKLOG_PER_MINUTE, LIMIT, read_effects
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.values.errors import QuorateError
 from quorate.executor.internal_api import SIZE_MAX
 
@@ -31,20 +32,19 @@ def add_limits_and_schedule(client: Client, effects: Path) -> None:
 
 def release_backlog(client: Client, deadline: float) -> None:
     """Lift the limits that hold backlogs, retrying until the deadline. On failure, the run reports unfinished tasks."""
-    while time.monotonic() < deadline:
+    for _ in polling(deadline - time.monotonic(), POLL_S):
         with suppress(QuorateError):
             client.clear_limit(BACKLOG_LIMIT)
             for limit in (TOKENS, SEATS):
                 client.set_limit(f"limit:{limit.name}", SIZE_MAX)
             return
-        time.sleep(POLL_S)
 
 
 def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
     """Pause the schedule, wait for its tasks, and return its number of firings, or None if no node answered."""
     fired: int | None = None
     is_paused = False
-    while time.monotonic() < deadline:
+    for _ in polling(deadline - time.monotonic(), POLL_S):
         with suppress(QuorateError):
             if not is_paused:
                 client.schedules.pause(SCHEDULE)
@@ -55,5 +55,4 @@ def end_schedule(client: Client, effects: Path, deadline: float) -> int | None:
             # `waiting` counts the firings that have not been stored as tasks yet.
             if view.waiting == 0 and len(ran) >= fired:
                 break
-        time.sleep(POLL_S)
     return fired

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import sqlite3
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable
@@ -17,6 +16,8 @@ from pathlib import Path
 
 from quorate.cluster.chaos.checking.history import Effect, TaskType
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
+from quorate.cluster.local.node_command import QUORATE
 from quorate.cluster.outbox.database import connector
 from quorate.cluster.outbox.outbox import Outbox
 
@@ -69,7 +70,7 @@ class Orders:
         self._thread.start()
 
     def start_relay(self) -> None:
-        command = [sys.executable, "-m", "quorate.cluster.cli.main", "outbox", "run"]
+        command = [*QUORATE, "outbox", "run"]
         command += ["--database", self._url, "--table", TABLE, "--api", self._addresses]
         with self._log.open("ab") as log:
             self._relay = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -83,10 +84,9 @@ class Orders:
         """Stop writing orders, and wait until the tasks of all committed orders have run or the deadline passes."""
         self._stopping.set()
         self._thread.join(JOIN_TIMEOUT_S)
-        while time.monotonic() < deadline:
+        for _ in polling(deadline - time.monotonic(), POLL_S):
             if self.committed <= {effect.number for effect in read_effects() if effect.task_type is TaskType.OUTBOX}:
                 return
-            time.sleep(POLL_S)
 
     def outbox_times(self) -> dict[int, tuple[float, float]]:
         """Return when each relayed order's task entered and left the outbox, by order number."""

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import secrets
 import subprocess
-import sys
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -13,6 +12,7 @@ from pathlib import Path
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.local.node_command import QUORATE
 from quorate.cluster.values.errors import Unavailable
 
 HANDLERS = "quorate.cluster.chaos.load.remote_handlers"
@@ -38,7 +38,7 @@ class RemoteWorkers:
 
     def start(self, client: Client) -> None:
         """Start the workers, and wait until their nodes have the handler. Raises `Unavailable`."""
-        command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker"]
+        command = [*QUORATE, "worker"]
         with self._log.open("ab") as log:
             for address in self._addresses.values():
                 options = ["--node", address, "--handlers", HANDLERS, "--slots", str(SLOTS)]

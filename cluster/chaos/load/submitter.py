@@ -51,6 +51,7 @@ class Submitter:
         self._stopping, self._giving_up = threading.Event(), threading.Event()
         self._cancels = ThreadPoolExecutor(CANCEL_THREADS, "chaos-cancels")  # cancellations are slower than submits
         self._thread = threading.Thread(target=self._run, name="chaos-submits", daemon=True)
+        self.start = self._thread.start
 
     def submit_backlog(self, tasks: Mapping[int, NewTask]) -> None:
         """Submit the rate-limited tasks that wait during the faults, given by number. Raises `QuorateError`.
@@ -69,9 +70,6 @@ class Submitter:
                     self._record(accepted, file)
                 elif (task_type, response.code) not in EXPECTED_REFUSALS:
                     raise Unavailable(f"the backlog could not be submitted: {response.error}")
-
-    def start(self) -> None:
-        self._thread.start()
 
     def stop(self, timeout_s: float) -> bool:
         """Stop submitting. Return False if the submit in progress was not answered within `timeout_s`."""

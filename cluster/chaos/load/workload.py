@@ -7,7 +7,9 @@ Each task has a randomly drawn `TaskType`, which tests one guarantee or feature.
 from __future__ import annotations
 
 import random
+from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from quorate.cluster.chaos.checking.history import Effect, TaskType
 from quorate.cluster.chaos.checking.quotas import cost_of, tenant_of
@@ -88,68 +90,62 @@ def draw_task(seed: int, number: int, effects: Path, user_handler: str = "") -> 
     task_types = [task_type for task_type in WEIGHTS if user_handler or task_type is not TaskType.USER_HANDLER]
     (task_type,) = rng.choices(task_types, [WEIGHTS[task_type] for task_type in task_types])
     work_s = LONG_S if rng.random() < LONG_SHARE else SHORT_S
+    common = (str(effects), task_type.value, number)  # the first arguments of most handlers
+
+    def task(
+        handler: str, *args: object, kwargs: Mapping[str, object] = {}, **options: Any
+    ) -> tuple[TaskType, NewTask]:
+        return task_type, NewTask(handler=handler, arguments=encode_arguments(args, kwargs), **options)
+
+    def between(bounds_s: tuple[float, float]) -> float:
+        return round(rng.uniform(*bounds_s), 3)
+
     match task_type:
         case TaskType.USER_HANDLER:
-            return task_type, NewTask(handler=user_handler, arguments=encode_arguments((number,), {}))
+            return task(user_handler, number)
         case TaskType.EXACTLY_ONCE:
             source, target = rng.sample(range(ACCOUNTS), 2)
-            cents = rng.randrange(1, 1000)
-            transfer = (number, source, target, cents, work_s)
-            return task_type, NewTask(handler="chaos_transfer", arguments=encode_arguments(transfer, {}))
+            return task("chaos_transfer", number, source, target, rng.randrange(1, 1000), work_s)
         case TaskType.FAN_OUT:
-            parent = (str(effects), number, round(rng.uniform(*PART_S), 3), rng.random() < FAILING_PARENT_SHARE)
-            return task_type, NewTask(handler="chaos_fan_out", arguments=encode_arguments(parent, {}))
+            return task("chaos_fan_out", str(effects), number, between(PART_S), rng.random() < FAILING_PARENT_SHARE)
         case TaskType.SLOW:
-            slow = (str(effects), task_type.value, number, round(rng.uniform(*SLOW_S), 3))
-            return task_type, NewTask(handler="chaos_slow", arguments=encode_arguments(slow, {}))
+            return task("chaos_slow", *common, between(SLOW_S))
         case TaskType.BACKLOGGED:
             return task_type, backlog_task(number, effects)
         case TaskType.SPECIAL:
-            special = (str(effects), task_type.value, number, work_s)
-            padding = {"padding": bytes(LARGE_BYTES if rng.random() < LARGE_SHARE else 0)}
-            return task_type, NewTask(handler="chaos_special", arguments=encode_arguments(special, padding))
+            padding = bytes(LARGE_BYTES if rng.random() < LARGE_SHARE else 0)
+            return task("chaos_special", *common, work_s, kwargs={"padding": padding})
         case TaskType.ORDER_KEY:
-            is_failing = rng.random() < FAILING_SHARE
-            step = encode_arguments((str(effects), number, ORDERED_TASK_S, is_failing), {})
-            name, order_key = rng.choice(("chaos_step", "chaos_long_step")), f"order-{rng.randrange(ORDER_KEYS)}"
-            return task_type, NewTask(handler=name, arguments=step, order_key=order_key)
+            step = (str(effects), number, ORDERED_TASK_S, rng.random() < FAILING_SHARE)
+            name = rng.choice(("chaos_step", "chaos_long_step"))
+            return task(name, *step, order_key=f"order-{rng.randrange(ORDER_KEYS)}")
         case TaskType.DEBOUNCED:
-            return task_type, NewTask(
-                handler="chaos_debounced",
-                arguments=encode_arguments((str(effects), number, DEBOUNCED_TASK_S, rng.random() < FAILING_SHARE), {}),
-                debounce_key=f"document-{rng.randrange(DEBOUNCE_KEYS)}",
-                delay_s=rng.choice(DEBOUNCE_DELAYS_S),
-                max_delay_s=DEBOUNCE_MAX_DELAY_S,
-            )
+            step = (str(effects), number, DEBOUNCED_TASK_S, rng.random() < FAILING_SHARE)
+            key, delay_s = f"document-{rng.randrange(DEBOUNCE_KEYS)}", rng.choice(DEBOUNCE_DELAYS_S)
+            return task("chaos_debounced", *step, debounce_key=key, delay_s=delay_s, max_delay_s=DEBOUNCE_MAX_DELAY_S)
         case TaskType.BATCHED:
-            batched = (str(effects), task_type.value, number, work_s)
-            failing = {"is_failing": rng.random() < FAILING_SHARE}
-            return task_type, NewTask(handler="chaos_batched", arguments=encode_arguments(batched, failing))
+            return task("chaos_batched", *common, work_s, kwargs={"is_failing": rng.random() < FAILING_SHARE})
         case TaskType.REMOTE:
-            remote = (str(effects), task_type.value, number, round(rng.uniform(*REMOTE_S), 3))
-            return task_type, NewTask(handler="chaos_remote", arguments=encode_arguments(remote, {}))
+            return task("chaos_remote", *common, between(REMOTE_S))
         case TaskType.RETRIED:
-            retried = (str(effects), task_type.value, number, round(rng.uniform(*RETRIED_S), 3))
-            fails = {"fails": rng.choice(("before", "after", "never"))}
-            return task_type, NewTask(handler="chaos_retried", arguments=encode_arguments(retried, fails))
+            work_s = between(RETRIED_S)
+            return task("chaos_retried", *common, work_s, kwargs={"fails": rng.choice(("before", "after", "never"))})
         case TaskType.QUOTA:
-            quota = encode_arguments((str(effects), task_type.value, number, QUOTA_S), {})
             name = rng.choice(("chaos_quota", "chaos_long_quota"))
-            return task_type, NewTask(handler=name, arguments=quota, cost=cost_of(number), tenant=tenant_of(number))
+            return task(name, *common, QUOTA_S, cost=cost_of(number), tenant=tenant_of(number))
         case TaskType.LIMITED:
-            limited = (str(effects), task_type.value, number, LIMITED_S)
-            return task_type, NewTask(handler="chaos_limited", arguments=encode_arguments(limited, {}))
-    name = "chaos_at_most_once" if task_type is TaskType.AT_MOST_ONCE else "chaos_append"
-    arguments = encode_arguments((str(effects), task_type.value, number, work_s), {})
-    if task_type is TaskType.UNIQUE:
-        # Estimate how many UNIQUE tasks have been drawn so far, taking their weight as a percentage. The idempotency
-        # key is drawn from a range that grows with this estimate, so that both new and repeated keys keep occurring.
-        submits = number * WEIGHTS[TaskType.UNIQUE] // 100
-        return task_type, NewTask(
-            handler=name, arguments=arguments, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
-        )
-    delay_s = {TaskType.DELAYED: round(rng.uniform(*DELAY_S), 3), TaskType.CANCELLED: CANCEL_S}.get(task_type, 0.0)
-    return task_type, NewTask(handler=name, arguments=arguments, delay_s=delay_s)
+            return task("chaos_limited", *common, LIMITED_S)
+        case TaskType.AT_MOST_ONCE:
+            return task("chaos_at_most_once", *common, work_s)
+        case TaskType.UNIQUE:
+            # Estimate how many UNIQUE tasks have been drawn so far, taking their weight as a percentage. The range of
+            # idempotency keys grows with this estimate, so that both new and repeated keys keep occurring.
+            submits = number * WEIGHTS[TaskType.UNIQUE] // 100
+            return task(
+                "chaos_append", *common, work_s, unique=f"value-{rng.randrange(submits // SUBMITS_PER_VALUE + 1)}"
+            )
+    delay_s = {TaskType.DELAYED: between(DELAY_S), TaskType.CANCELLED: CANCEL_S}.get(task_type, 0.0)
+    return task("chaos_append", *common, work_s, delay_s=delay_s)
 
 
 def backlog_task(number: int, effects: Path) -> NewTask:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from quorate.cluster.cli.outcome import EXIT_REFUSED, JsonOption, error_exit
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import print_either
 
 DirectoryOption = Annotated[
     Path, typer.Option("--dir", help="Directory that holds the certificate authority and receives new certificates.")
@@ -24,17 +25,11 @@ def ca(directory: DirectoryOption, overwrite: OverwriteOption = False, json_outp
 
     Every node needs ca.crt. Keep ca.key private, and do not copy it to the nodes.
     """
-    from quorate.consensus import CertificateError, make_authority  # imported late so that other commands start faster
+    from quorate.consensus import make_authority  # imported late so that other commands start faster
 
-    try:
-        issued = make_authority(directory, overwrite=overwrite)
-    except CertificateError as error:
-        raise error_exit(str(error), EXIT_REFUSED) from None
-    _print_certificate(
-        issued,
-        json_output,
-        f"do not copy {issued.key} to the nodes; next: quorate certs node HOST:PORT --dir {directory}",
-    )
+    issued = _issue(lambda: make_authority(directory, overwrite=overwrite))
+    next_step = f"do not copy {issued.key} to the nodes; next: quorate certs node HOST:PORT --dir {directory}"
+    _print_certificate(issued, json_output, next_step)
 
 
 @certs.command()
@@ -54,12 +49,9 @@ def node(
     json_output: JsonOption = False,
 ) -> None:
     """Create a node's certificate, signed by the CA in --dir."""
-    from quorate.consensus import CertificateError, make_node_certificate
+    from quorate.consensus import make_node_certificate
 
-    try:
-        issued = make_node_certificate(directory, address, hosts=hosts or (), overwrite=overwrite)
-    except CertificateError as error:
-        raise error_exit(str(error), EXIT_REFUSED) from None
+    issued = _issue(lambda: make_node_certificate(directory, address, hosts=hosts or (), overwrite=overwrite))
     _print_certificate(issued, json_output, f"copy both files and {directory / 'ca.crt'} into the node's --tls-dir")
 
 
@@ -71,30 +63,28 @@ def worker(
     json_output: JsonOption = False,
 ) -> None:
     """Create a remote worker's certificate, signed by the CA in --dir."""
-    from quorate.consensus import CertificateError, make_worker_certificate
+    from quorate.consensus import make_worker_certificate
 
-    try:
-        issued = make_worker_certificate(directory, name, overwrite=overwrite)
-    except CertificateError as error:
-        raise error_exit(str(error), EXIT_REFUSED) from None
-    _print_certificate(
-        issued,
-        json_output,
-        f"next: quorate worker ... --ca {directory / 'ca.crt'} --certificate {issued.certificate} --key {issued.key}",
-    )
+    issued = _issue(lambda: make_worker_certificate(directory, name, overwrite=overwrite))
+    flags = f"--ca {directory / 'ca.crt'} --certificate {issued.certificate} --key {issued.key}"
+    _print_certificate(issued, json_output, f"next: quorate worker ... {flags}")
 
 
 def _print_certificate(issued: Any, json_output: bool, next_step: str) -> None:
-    if json_output:
-        print_json(
-            {
-                "certificate": str(issued.certificate),
-                "key": str(issued.key),
-                "expires": issued.expires.isoformat(),
-                "replaced": issued.replaced,
-            }
-        )
-        return
-    echo(f"{'replaced' if issued.replaced else 'created'} {issued.certificate}, valid until {issued.expires:%Y-%m-%d}")
-    echo(f"{'replaced' if issued.replaced else 'created'} {issued.key}, its private key")
-    echo(next_step)
+    files = {"certificate": str(issued.certificate), "key": str(issued.key)}
+    verb = "replaced" if issued.replaced else "created"
+    lines = (
+        f"{verb} {issued.certificate}, valid until {issued.expires:%Y-%m-%d}",
+        f"{verb} {issued.key}, its private key",
+    )
+    described = files | {"expires": issued.expires.isoformat(), "replaced": issued.replaced}
+    print_either(json_output, described, "\n".join((*lines, next_step)))
+
+
+def _issue(make: Callable[[], Any]) -> Any:
+    from quorate.consensus import CertificateError
+
+    try:
+        return make()
+    except CertificateError as error:
+        raise error_exit(str(error), EXIT_REFUSED) from None

@@ -21,7 +21,7 @@ import typer
 
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import error_exit, reporting_errors
-from quorate.cluster.cli.terminal import echo
+from quorate.cluster.cli.terminal import echo, print_either
 from quorate.cluster.local.dev_broker import BrokerError
 from quorate.cluster.values.errors import QuorateError, Refused, SettingsError
 from quorate.executor import Guarantee
@@ -204,21 +204,11 @@ def _folder(keep: Path | None) -> Path:
 def _print_plan(run_config: RunConfig, as_json: bool) -> None:
     """Print the planned faults. A fault's `places` are the indexes of the nodes that it targets."""
     names = [f"node{index + 1}" for index in range(run_config.nodes)]
-    planned = [
-        {
-            "at_s": fault.at_s,
-            "kind": fault.kind,
-            "lasts_s": fault.lasts_s,
-            "nodes": [names[index] for index in fault.places],
-            "maintenance": fault.maintenance,
-        }
-        for fault in run_config.plan()
-    ]
-    if as_json:
-        echo(json_text.dumps({"seed": run_config.seed, "faults": planned}))
-        return
-    echo(f"seed {run_config.seed}")
+    planned, lines = [], [f"seed {run_config.seed}"]
     for fault in run_config.plan():
-        targets = ", ".join(names[index] for index in fault.places)
+        nodes = [names[index] for index in fault.places]
+        timing = {"at_s": fault.at_s, "kind": fault.kind, "lasts_s": fault.lasts_s}
+        planned.append(timing | {"nodes": nodes, "maintenance": fault.maintenance})
         meanwhile = f"  while {fault.maintenance}" if fault.maintenance else ""
-        echo(f"{fault.at_s:7.1f} s  {fault.kind:<38} for {fault.lasts_s:4.1f} s  {targets}{meanwhile}")
+        lines.append(f"{fault.at_s:7.1f} s  {fault.kind:<38} for {fault.lasts_s:4.1f} s  {', '.join(nodes)}{meanwhile}")
+    print_either(as_json, {"seed": run_config.seed, "faults": planned}, "\n".join(lines))

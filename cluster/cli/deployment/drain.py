@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-import time
 from typing import Annotated
 
 import typer
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.outcome import JsonOption, NodeArgument, TimeoutOption
+from quorate.cluster.cli.terminal import print_either
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.values.views import DrainState
 
 EMPTY_WITHIN_S = 30.0
@@ -26,7 +26,7 @@ STATE_TEXTS = {
 @with_client
 def drain(
     client: Client,
-    node: Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")],
+    node: NodeArgument,
     undo: Annotated[bool, typer.Option("--undo", help="Let the node accept tasks again.")] = False,
     timeout_s: TimeoutOption = EMPTY_WITHIN_S,
     json_output: JsonOption = False,
@@ -43,20 +43,13 @@ def drain(
         client.pause(subject)
         state = _await_empty(client, node, timeout_s)
         message = f"{node} is drained and {STATE_TEXTS[state]}"
-    if json_output:
-        print_json({"node": node, "drained": not undo, "drain": state})
-    else:
-        echo(message)
+    print_either(json_output, {"node": node, "drained": not undo, "drain": state}, message)
 
 
 def _await_empty(client: Client, node: str, timeout_s: float) -> str:
     """Wait for the node to drain. Return the state that it reports, or "" if the client cannot reach it."""
-    deadline = time.monotonic() + timeout_s
-    while True:
+    for _ in polling(timeout_s, POLL_S):
         views = [view for view in client.nodes() if view.peer == node]
-        if not views:
-            return ""
-        state = views[0].drain or DrainState.UNDER_WAY.value  # empty until the node has learned of the drain
-        if state != DrainState.UNDER_WAY or time.monotonic() >= deadline:
-            return state
-        time.sleep(POLL_S)
+        if not views or views[0].drain == DrainState.DONE:  # `drain` is empty until the node has learned of the drain
+            return views[0].drain if views else ""
+    return DrainState.UNDER_WAY.value

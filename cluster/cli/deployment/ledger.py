@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorate.cluster.cli.deployment.topics import KafkaConfigOption, PrefixOption
 from quorate.cluster.cli.outcome import JsonOption, YesOption, local_time, reporting_errors, seconds
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
@@ -64,13 +65,8 @@ def restore(
             envvar="QUORATE_KAFKA",
         ),
     ] = "",
-    kafka_config: Annotated[
-        Path | None,
-        typer.Option(help="Kafka client properties file, as for `quorate node`.", envvar="QUORATE_KAFKA_CONFIG"),
-    ] = None,
-    prefix: Annotated[
-        str, typer.Option(help="Prefix of the Kafka topic names, as for `quorate node`.", envvar="QUORATE_PREFIX")
-    ] = "quorate",
+    kafka_config: KafkaConfigOption = None,
+    prefix: PrefixOption = "quorate",
     is_confirmed: YesOption = False,
 ) -> None:
     """Restore a ledger as a single-node cluster, after a quorum of the nodes' disks is permanently lost.

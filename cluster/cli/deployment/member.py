@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Annotated
 
 import typer
 
@@ -11,12 +10,11 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.deployment.drain import drain
 from quorate.cluster.cli.deployment.promote import promote
 from quorate.cluster.cli.deployment.roll import roll
-from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.outcome import JsonOption, NodeArgument, TimeoutOption
+from quorate.cluster.cli.terminal import echo, print_either, print_json
 from quorate.cluster.client.client import Client
 
 TIMEOUT_S = 30.0  # a joining node first receives the whole ledger
-NodeArgument = Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")]
 
 member = typer.Typer(no_args_is_help=True, help="Add, remove, drain and restart the cluster's nodes.")
 
@@ -45,7 +43,7 @@ def add(
     Start the node first, with `quorate node --join --peers HOST:PORT,...` and its other settings.
     """
     group = client.add_member(node, timeout_s)
-    _print_voters(group, f"{node} was added; the voters are", json_output)
+    print_either(json_output, {"group": group}, f"{node} was added; the voters are {', '.join(group)}")
 
 
 member.command("drain")(drain)
@@ -56,18 +54,13 @@ member.command("drain")(drain)
 def finish_upgrade(client: Client, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False) -> None:
     """Finish a rolling upgrade without waiting for old or absent nodes.
 
-    An upgrade finishes automatically once every node runs the new version. Use this command if a node cannot be
-    upgraded now. It cannot be undone: older nodes are refused until they are upgraded.
+    Only a rolling upgrade from 0.1.0 or 0.2.0 to 0.3.0 or 0.4.0 waits for nodes. Finishing it cannot be undone: older
+    nodes are refused until they are upgraded.
     """
     excluded = client.finish_upgrade(timeout_s)
-    if json_output:
-        print_json({"excluded": excluded})
-    elif excluded:
-        echo(
-            f"the upgrade was finished without {', '.join(excluded)}: keep these nodes stopped until they are upgraded"
-        )
-    else:
-        echo("the upgrade is finished")
+    advice = "keep these nodes stopped until they are upgraded"
+    partial = f"the upgrade was finished without {', '.join(excluded)}: {advice}"
+    print_either(json_output, {"excluded": excluded}, partial if excluded else "the upgrade is finished")
 
 
 member.command("promote")(promote)
@@ -81,11 +74,4 @@ def remove(
 ) -> None:
     """Remove a node from the Raft group, whether or not it is running. Stop the node afterward."""
     group = client.remove_member(node, timeout_s)
-    _print_voters(group, f"{node} was removed; the voters are", json_output)
-
-
-def _print_voters(group: list[str], message: str, json_output: bool) -> None:
-    if json_output:
-        print_json({"group": group})
-    else:
-        echo(f"{message} {', '.join(group)}")
+    print_either(json_output, {"group": group}, f"{node} was removed; the voters are {', '.join(group)}")

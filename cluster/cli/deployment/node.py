@@ -27,7 +27,7 @@ from quorate.cluster.cli.log_setup import log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.monitoring.doctor import print_findings
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import echo, print_either
 from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
@@ -48,6 +48,7 @@ class _StoppedEarly(BaseException):
 
 
 POLL_S = 0.2  # polling interval for a failed node; signals are noticed immediately
+THREAD_START_POLLS = 25  # counted instead of timed, so that a suspended process does not exit when it resumes
 # A shutdown that outlasts the grace period by this much is aborted. The docs advise orchestrators to allow 15 s.
 SHUTDOWN_MARGIN_S = 60.0
 EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
@@ -198,13 +199,12 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
         gc.freeze()  # scanning the imported objects would delay heartbeats by 20 ms in every full collection
         gc.set_threshold(*GC_THRESHOLD)
         ready = {"name": settings.name, "pid": os.getpid(), "peer": settings.listen, "api": settings.api}
-        if json_output:
-            print_json(ready)
-        else:
-            echo(f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}")
-        affinity = CoreAffinity()
+        text = f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}"
+        print_either(json_output, ready, text)
+        affinity, starting = CoreAffinity(), dict[threading.Thread, int]()
         while not stop.wait(POLL_S) and not running.failed.is_set():
             affinity.turn()  # pins the busy threads to one CPU core while the node is under load
+            starting = _check_thread_starts(starting)
     except (CertificateError, Refused) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
     except ConsensusError as error:
@@ -225,6 +225,19 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
     if running.failed.is_set():
         why = str(running.failure) or type(running.failure).__name__  # a MemoryError has no message
         raise error_exit(f"node {settings.name} failed: {why}", EXIT_FAILED)
+
+
+def _check_thread_starts(before: dict[threading.Thread, int]) -> dict[threading.Thread, int]:
+    """Exit if a thread is stuck at startup. Return how many polls have seen each thread that is still starting.
+
+    If a thread has no memory for its first frame, `Thread.start` neither raises nor returns. Its caller keeps its locks
+    forever, so any other thread, including that of Raft, can hang later. A graceful shutdown could hang on them too.
+    """
+    starting = {thread: before.get(thread, 0) + 1 for thread in threading.enumerate() if thread.ident is None}
+    if name := next((thread.name for thread, polls in starting.items() if polls >= THREAD_START_POLLS), None):
+        logging.getLogger(__name__).error("thread_not_started name=%s: exiting immediately; check the memory", name)
+        os._exit(EXIT_FAILED)
+    return starting
 
 
 @contextmanager

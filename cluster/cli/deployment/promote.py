@@ -8,7 +8,7 @@ import typer
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption
-from quorate.cluster.cli.terminal import counted, echo, print_json
+from quorate.cluster.cli.terminal import counted, print_either
 from quorate.cluster.client.client import Client
 from quorate.cluster.node.members.votes import promotion_refusal
 from quorate.cluster.values.errors import Refused
@@ -41,7 +41,4 @@ def promote(
             group = client.add_member(node, timeout_s)
     if instead_of in group:
         group = client.remove_member(instead_of, timeout_s)
-    if json_output:
-        print_json({"group": group})
-    else:
-        echo(f"{counted(len(group), 'voter')}: {', '.join(group)}")
+    print_either(json_output, {"group": group}, f"{counted(len(group), 'voter')}: {', '.join(group)}")

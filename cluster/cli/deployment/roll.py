@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import shlex
 import subprocess
-import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
@@ -18,6 +17,7 @@ import typer
 from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, duration_option, reporting_errors
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, SettingsError, Unavailable
 from quorate.cluster.values.views import NodeView
@@ -86,27 +86,20 @@ class RollingRestart:
     def restart(self, node: NodeView) -> None:
         """Trigger the node's restart, and wait until it no longer reports its old session. Raises `Unavailable`."""
         self._restart(node)
-        deadline = time.monotonic() + self._node_s
-        while node.session in [view.session for view in self._client.nodes() if view.peer == node.peer]:
-            if time.monotonic() >= deadline:
-                raise Unavailable(
-                    f"{node.name} did not stop within {self._node_s:g} s; the remaining nodes were not restarted"
-                )
-            time.sleep(POLL_S)
+        for _ in polling(self._node_s, POLL_S):
+            if node.session not in [view.session for view in self._client.nodes() if view.peer == node.peer]:
+                return
+        raise Unavailable(f"{node.name} did not stop within {self._node_s:g} s; the remaining nodes were not restarted")
 
     def _await_all_ready(self, within_s: float) -> list[NodeView]:
-        deadline = time.monotonic() + within_s
-        while True:
+        for _ in polling(within_s, POLL_S):
             nodes = self._client.nodes()
             ready = {node.peer for node in nodes if node.ready}
-            missing = [member.node for member in self._client.members() if member.node not in ready]
-            if not missing:
+            if not (missing := [member.node for member in self._client.members() if member.node not in ready]):
                 return nodes
-            if time.monotonic() >= deadline:
-                raise Unavailable(
-                    f"{', '.join(missing)} not ready, or not listed in --api: restarting another node could lose the quorum"
-                )
-            time.sleep(POLL_S)
+        raise Unavailable(
+            f"{', '.join(missing)} not ready, or not listed in --api: restarting another node could lose the quorum"
+        )
 
 
 def _by_command(command: str) -> Callable[[NodeView], None]:

@@ -8,21 +8,24 @@ from pathlib import Path
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
 from quorate.cluster.cli.outcome import JsonOption, reporting_errors
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import echo, new_table, print_json, print_table
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.settings import NodeSettings
 
+ALL_CORRECT = "all topics are configured correctly"
+KafkaConfigOption = Annotated[
+    Path | None, typer.Option(envvar="QUORATE_KAFKA_CONFIG", help=help_of(NodeSettings, "kafka_config"))
+]
+PrefixOption = Annotated[str, typer.Option(envvar="QUORATE_PREFIX", help=help_of(NodeSettings, "prefix"))]
+
 
 def topics(
     kafka: Annotated[str, typer.Option(envvar="QUORATE_KAFKA", help=help_of(NodeSettings, "kafka"))] = "",
-    kafka_config: Annotated[
-        Path | None, typer.Option(envvar="QUORATE_KAFKA_CONFIG", help=help_of(NodeSettings, "kafka_config"))
-    ] = None,
-    prefix: Annotated[str, typer.Option(envvar="QUORATE_PREFIX", help=help_of(NodeSettings, "prefix"))] = "quorate",
+    kafka_config: KafkaConfigOption = None,
+    prefix: PrefixOption = "quorate",
     nodes: Annotated[int, typer.Option(min=1, help="Number of voters that the cluster has or will have.")] = 3,
     as_commands: Annotated[
         bool, typer.Option("--commands", help="Print the Kafka CLI commands that create or correct the topics.")
@@ -45,14 +48,8 @@ def topics(
         print_json([asdict(topic) for topic in surveyed])
         return
     wrong = sum(not topic.is_good for topic in surveyed)
-    table = Table(
-        title=f"{wrong} of {len(surveyed)} topics need changes: see --commands"
-        if wrong
-        else "all topics are configured correctly"
-    )
-    for title in ("topic", "partitions", "replicas"):
-        table.add_column(title, no_wrap=True)
-    table.add_column("changes needed")
+    title = f"{wrong} of {len(surveyed)} topics need changes: see --commands" if wrong else ALL_CORRECT
+    table = new_table("topic", "partitions", "replicas", wrapped=["changes needed"], title=title)
     for topic in surveyed:
         # `to_have` is the minimum number of partitions, and `to_set` has the topic settings to correct.
         changes = [f"{topic.to_have} partitions"] if topic.lacks_partitions else []

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import signal
 import threading
+from dataclasses import dataclass, field
 from pathlib import Path
-from types import FrameType
 from typing import Annotated
 
 import typer
 
+from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
-from quorate.cluster.values.definition import help_of
+from quorate.cluster.values.definition import about, help_of, option
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
@@ -23,59 +24,36 @@ GRACE_S = 10.0  # how long running tasks may continue at shutdown
 POLL_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately
 
 
+@dataclass(frozen=True, kw_only=True)
+class WorkerSettings:
+    """The options of `quorate worker`."""
+
+    node: str = field(metadata=about("HOST:PORT of the node to work for (its --workers-listen address)."))
+    handlers: str = field(
+        metadata=about(
+            "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
+        )
+    )
+    slots: int | None = option(None, "Maximum number of concurrent tasks. Default: two per CPU core.")
+    name: str | None = option(None, "Name of this worker in logs and commands. Default: host name and process ID.")
+    token_file: Path | None = option(
+        None,
+        "File with the token that authenticates this worker to the node. Or set QUORATE_WORKERS_TOKEN.",
+        env="QUORATE_WORKERS_TOKEN_FILE",
+    )
+    ca: Path | None = option(
+        None, "The cluster's ca.crt. Enables TLS and verifies the node's certificate.", env="QUORATE_WORKERS_CA"
+    )
+    certificate: Path | None = option(
+        None, "This worker's certificate, as created by `quorate certs worker`.", env="QUORATE_WORKERS_CERTIFICATE"
+    )
+    key: Path | None = option(None, "The private key for --certificate.", env="QUORATE_WORKERS_KEY")
+    insecure: bool = option(False, "Allow sending the token unencrypted, to a node that has no certificates.", env=None)
+
+
+@with_options_of(WorkerSettings)
 def worker(
-    node: Annotated[
-        str,
-        typer.Option(envvar="QUORATE_NODE", help="HOST:PORT of the node to work for (its --workers-listen address)."),
-    ],
-    handlers: Annotated[
-        str,
-        typer.Option(
-            envvar="QUORATE_HANDLERS",
-            help="Comma-separated Python modules that declare handlers. They must be installed or in the working directory.",
-        ),
-    ],
-    slots: Annotated[
-        int | None,
-        typer.Option(
-            envvar="QUORATE_SLOTS",
-            help="Maximum number of concurrent tasks. Default: two per CPU core.",
-            show_default=False,
-        ),
-    ] = None,
-    name: Annotated[
-        str | None,
-        typer.Option(
-            envvar="QUORATE_NAME", help="Name of this worker in logs and commands. Default: host name and process ID."
-        ),
-    ] = None,
-    token_file: Annotated[
-        Path | None,
-        typer.Option(
-            envvar="QUORATE_WORKERS_TOKEN_FILE",
-            help="File with the token that authenticates this worker to the node. Or set QUORATE_WORKERS_TOKEN.",
-        ),
-    ] = None,
-    ca: Annotated[
-        Path | None,
-        typer.Option(
-            envvar="QUORATE_WORKERS_CA", help="The cluster's ca.crt. Enables TLS and verifies the node's certificate."
-        ),
-    ] = None,
-    certificate: Annotated[
-        Path | None,
-        typer.Option(
-            envvar="QUORATE_WORKERS_CERTIFICATE",
-            help="This worker's certificate, as created by `quorate certs worker`.",
-        ),
-    ] = None,
-    key: Annotated[
-        Path | None, typer.Option(envvar="QUORATE_WORKERS_KEY", help="The private key for --certificate.")
-    ] = None,
-    insecure: Annotated[
-        bool,
-        typer.Option("--insecure", help="Allow sending the token unencrypted, to a node that has no certificates."),
-    ] = False,
+    settings: WorkerSettings,
     worker_memory_mb: Annotated[
         int | None,
         typer.Option(envvar="QUORATE_WORKER_MEMORY_MB", min=32, help=help_of(NodeSettings, "worker_memory_mb")),
@@ -89,21 +67,19 @@ def worker(
     log_to_stderr(log)
     stop = threading.Event()
 
-    def on_signal(signum: int, frame: FrameType | None) -> None:
-        stop.set()
-
     for signum in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(signum, on_signal)
-    modules = [part.strip() for part in handlers.split(",") if part.strip()]
+        signal.signal(signum, lambda *_: stop.set())
+    modules = [part.strip() for part in settings.handlers.split(",") if part.strip()]
     try:
-        access = Access(ca=ca, certificate=certificate, key=key, token=read_token(token_file))
+        token = read_token(settings.token_file)
+        access = Access(ca=settings.ca, certificate=settings.certificate, key=settings.key, token=token)
         remote_worker = RemoteWorker(
-            node,
+            settings.node,
             modules,
-            name=name,
-            slots=slots,
+            name=settings.name,
+            slots=settings.slots,
             access=access,
-            insecure=insecure,
+            insecure=settings.insecure,
             task_log=log,
             worker_memory_mb=worker_memory_mb,
         )
@@ -112,7 +88,7 @@ def worker(
         raise error_exit(str(error), EXIT_FAILED) from None
     except ExecutorError as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
-    echo(f"worker for {node} is ready")
+    echo(f"worker for {settings.node} is ready")
     try:
         # `remote_worker.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
         while not stop.wait(POLL_S) and not remote_worker.wait(0.0):

@@ -10,42 +10,44 @@ its PARTITION:OFFSET instead, which the API calls its `place`. Every command acc
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from dataclasses import asdict
-from heapq import heappush, heappushpop
-from typing import Annotated, Any
+from inspect import signature
+from typing import Annotated
 
 import typer
 from rich.console import Console
 from rich.progress import BarColumn, Progress, TaskProgressColumn, TextColumn, TimeRemainingColumn
-from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.past_times import past_ms
+from quorate.cluster.cli.derived_options import expanding
+from quorate.cluster.cli.failures.past_times import past_ms, past_option
+from quorate.cluster.cli.failures.task_text import (
+    TenantOption,
+    as_json,
+    decoded_arguments,
+    label,
+    options_text,
+    search_progress,
+)
 from quorate.cluster.cli.known_handlers import HandlerOption
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, error_exit, local_time
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.terminal import Columns, counted, echo, print_either, print_json, print_table, table_of
+from quorate.cluster.client.administration.newest_dead import NewestDead
 from quorate.cluster.client.client import Client
+from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.log.records import parse_place
 from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView
-from quorate.executor import PayloadError, decode_arguments
 
 NAMES_MAX = 1000  # per command line
 ERRORS_SHOWN = 5
 NAMES_HELP = "Task keys, or the PARTITION:OFFSET of a record that is not a valid task."
 
 NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="KEY", help=NAMES_HELP, show_default=False)]
-SinceOption = Annotated[
-    str,
-    typer.Option(
-        "--since",
-        metavar="AGO|TIME",
-        help="Only tasks that failed since this time: 90s, 15m, 2h or 3d ago, or 2026-01-31T12:00 (local time).",
-    ),
-]
+SinceOption = Annotated[str, past_option("--since", "Only tasks that failed since")]
 ErrorOption = Annotated[str, typer.Option("--error", metavar="TEXT", help="Only tasks whose error contains this text.")]
 OutcomeOption = Annotated[
     str,
@@ -62,36 +64,73 @@ AllOption = Annotated[
 dead = typer.Typer(no_args_is_help=True, help="Inspect, retry and discard tasks in the dead-letter queue.")
 
 
-@dead.command("list")
-@with_client
-def list_dead(
-    client: Client,
+def _filter(
     names: NamesArgument = None,
     handler: HandlerOption = "",
     since: SinceOption = "",
     error: ErrorOption = "",
     outcome: OutcomeOption = "",
+    tenant: TenantOption = "",
+) -> DeadFilter:
+    """Validate the command's arguments and build the filter. Raises `Refused`."""
+    if outcome not in ("", *FINAL_FAILURES):
+        raise Refused(f"--outcome is {outcome[:20]!r}: give {' or '.join(FINAL_FAILURES)}")
+    keys: list[int] = []
+    places: list[str] = []
+    for name in names or ():
+        if (key := parse_key(name)) is not None:
+            keys.append(key)
+        elif parse_place(name):
+            places.append(name)
+        else:
+            raise Refused(
+                f"{name[:40]!r} is neither a task key nor the PARTITION:OFFSET of a record in the dead-letter topic"
+            )
+    if len(names or ()) > NAMES_MAX:
+        raise Refused(f"too many keys ({len(names or ())}): give at most {NAMES_MAX}, or use a filter")
+    return DeadFilter(
+        keys=tuple(keys),
+        places=tuple(places),
+        handler=handler,
+        since_ms=past_ms("--since", since),
+        error=error,
+        outcome=outcome,
+        tenant=tenant,
+    )
+
+
+with_selection = expanding("selection", signature(_filter, eval_str=True).parameters.values(), _filter)
+
+
+@dead.command("list")
+@with_client
+@with_selection
+def list_dead(
+    client: Client,
+    selection: DeadFilter,
     limit: Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of tasks, newest first.")] = 50,
     json_output: JsonOption = False,
 ) -> None:
     """List the dead and abandoned tasks that have not been retried or discarded, newest first."""
-    shown, count = _newest(client, _filter(names, handler, since, error, outcome), limit)
+    newest = NewestDead(limit)
+    with search_progress() as show_progress:
+        for page in client.dead(selection, newest=limit):
+            newest.add(page)
+            show_progress(total=page.total, completed=page.looked)
+    shown, count = newest.tasks, newest.count
     if json_output:
-        print_json({"count": count, "tasks": [_as_json(task) for task in shown]})
+        print_json({"count": count, "tasks": [as_json(task) for task in shown]})
         return
-    table = Table(title=f"{len(shown)} of {count} dead tasks" if count else "no dead tasks")
-    for column in ("key", "handler", "outcome", "failed at", "attempts", "error"):
-        table.add_column(column, no_wrap=column != "error")
-    for task in shown:
-        table.add_row(
-            _name(task),
-            f"{task.handler} {task.kind}".strip() or "(invalid record)",
-            task.outcome,
-            local_time(task.died_ms),
-            str(len(task.attempts) or ""),
-            _first_line(task.error) + (f" ({task.settled})" if task.settled else ""),
-        )
-    print_table(table)
+    columns: Columns[DeadView] = {
+        "key": _name,
+        "handler": lambda task: label(task.handler, task.kind, task.description) or "(invalid record)",
+        "outcome": lambda task: task.outcome,
+        "failed at": lambda task: local_time(task.died_ms),
+        "attempts": lambda task: len(task.attempts) or "",
+        "error": lambda task: _first_line(task.error) + (f" ({task.settled})" if task.settled else ""),
+    }
+    title = f"{len(shown)} of {count} dead tasks" if count else "no dead tasks"
+    print_table(table_of(shown, columns, "error", title=title))
 
 
 @dead.command("show")
@@ -102,10 +141,10 @@ def show_dead(
     json_output: JsonOption = False,
 ) -> None:
     """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones."""
-    selection = _filter(names, "", "", "", "")
+    selection = _filter(names)
     found = {_name(task): task for page in client.dead(selection, with_arguments=True) for task in page.tasks}
     if json_output:
-        print_json([_as_json(task) for task in found.values()])
+        print_json([as_json(task) for task in found.values()])
     else:
         for task in found.values():
             _print_task(task)
@@ -115,13 +154,14 @@ def show_dead(
 
 @dead.command("retry")
 @with_client
+@with_selection
 def retry_dead(
     client: Client,
-    names: NamesArgument = None,
-    handler: HandlerOption = "",
-    since: SinceOption = "",
-    error: ErrorOption = "",
-    outcome: OutcomeOption = "",
+    selection: DeadFilter,
+    args: Annotated[
+        str | None,
+        typer.Option("--args", help="Corrected arguments for one task: a JSON list (positional) or object (keyword)."),
+    ] = None,
     select_all: AllOption = False,
     yes: YesOption = False,
     who: WhoOption = None,
@@ -131,20 +171,19 @@ def retry_dead(
 
     If the command is interrupted, run it again. No task is retried twice.
     """
-    selection = _required_filter(names, handler, since, error, outcome, select_all)
-    _confirm("Retry", selection, is_confirmed=yes or json_output)
+    if args is not None:
+        _retry_corrected(client, selection, args, who, json_output)
+        return
+    _confirm("Retry", selection, select_all, is_confirmed=yes or json_output)
     _retry_or_discard(client, "retry", selection, who, json_output)
 
 
 @dead.command("discard")
 @with_client
+@with_selection
 def discard_dead(
     client: Client,
-    names: NamesArgument = None,
-    handler: HandlerOption = "",
-    since: SinceOption = "",
-    error: ErrorOption = "",
-    outcome: OutcomeOption = "",
+    selection: DeadFilter,
     select_all: AllOption = False,
     yes: YesOption = False,
     who: WhoOption = None,
@@ -154,9 +193,17 @@ def discard_dead(
 
     Their records are kept, so `quorate dead show KEY` still finds them.
     """
-    selection = _required_filter(names, handler, since, error, outcome, select_all)
-    _confirm("Discard", selection, is_confirmed=yes or json_output)
+    _confirm("Discard", selection, select_all, is_confirmed=yes or json_output)
     _retry_or_discard(client, "discard", selection, who, json_output)
+
+
+def _retry_corrected(client: Client, selection: DeadFilter, args: str, who: str | None, json_output: bool) -> None:
+    if not selection.keys or selection != DeadFilter(keys=selection.keys[:1]):
+        raise Refused("--args corrects one task: give one key and no filter")
+    [key] = selection.keys
+    new_key = client.retry_dead(key, parse_arguments(args), who=who)
+    described = {"verb": "retry", "done": [{"key": key, "new_key": new_key}], "failed": []}
+    print_either(json_output, described, f"{key} is now {new_key}")
 
 
 def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str | None, json_output: bool) -> None:
@@ -187,71 +234,15 @@ def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str
         raise error_exit(f"{counted(len(failed), 'task')} left unchanged; first error: {failed[0].error}", EXIT_FAILED)
 
 
-def _newest(client: Client, selection: DeadFilter, limit: int) -> tuple[list[DeadView], int]:
-    """Return the newest `limit` dead tasks and the total count."""
-    # A min-heap of the newest tasks. The middle number breaks ties, so that tasks are never compared.
-    heap: list[tuple[int, int, DeadView]] = []
-    seen: set[int | str] = set()
-    omitted = 0
-    with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
-        bar = progress.add_task("searching", total=None)
-        for page in client.dead(selection, newest=limit):
-            omitted += page.omitted
-            for task in page.tasks:
-                if (task.key or task.place) in seen:
-                    continue
-                seen.add(task.key or task.place)
-                entry = (task.died_ms, len(seen), task)
-                if len(heap) < limit:
-                    heappush(heap, entry)
-                else:
-                    heappushpop(heap, entry)
-            progress.update(bar, total=page.total, completed=page.looked)
-    return [task for _, _, task in sorted(heap, reverse=True)], len(seen) + omitted
-
-
-def _required_filter(
-    names: list[str] | None, handler: str, since: str, error: str, outcome: str, select_all: bool
-) -> DeadFilter:
-    """Like `_filter`, but refuse an empty selection unless --all was given."""
-    if not (names or handler or since or error or outcome or select_all):
-        raise Refused("no tasks selected: give task keys, --handler, --since, --error, --outcome or --all")
-    return _filter(names, handler, since, error, outcome)
-
-
-def _filter(names: list[str] | None, handler: str, since: str, error: str, outcome: str) -> DeadFilter:
-    """Validate the command's arguments and build the filter. Raises `Refused`."""
-    if outcome not in ("", *FINAL_FAILURES):
-        raise Refused(f"--outcome is {outcome[:20]!r}: give {' or '.join(FINAL_FAILURES)}")
-    keys: list[int] = []
-    places: list[str] = []
-    for name in names or ():
-        if (key := parse_key(name)) is not None:
-            keys.append(key)
-        elif re.fullmatch(r"\d{1,9}:\d{1,18}", name):
-            places.append(name)
-        else:
-            raise Refused(
-                f"{name[:40]!r} is neither a task key nor the PARTITION:OFFSET of a record in the dead-letter topic"
-            )
-    if len(names or ()) > NAMES_MAX:
-        raise Refused(f"too many keys ({len(names or ())}): give at most {NAMES_MAX}, or use a filter")
-    return DeadFilter(
-        keys=tuple(keys),
-        places=tuple(places),
-        handler=handler,
-        since_ms=past_ms("--since", since),
-        error=error,
-        outcome=outcome,
-    )
-
-
-def _confirm(action: str, selection: DeadFilter, *, is_confirmed: bool) -> None:
+def _confirm(action: str, selection: DeadFilter, select_all: bool, *, is_confirmed: bool) -> None:
     """Ask for confirmation, unless the user named the tasks individually or passed --yes or --json."""
+    if selection == DeadFilter() and not select_all:
+        raise Refused("no tasks selected: give task keys, --handler, --tenant, --since, --error, --outcome or --all")
     if is_confirmed or selection.keys or selection.places:
         return
     conditions = (
         f"of {selection.handler}" if selection.handler else "",
+        f"of tenant {selection.tenant}" if selection.tenant else "",
         f"since {local_time(selection.since_ms)}" if selection.since_ms else "",
         f"with {selection.error!r} in their error" if selection.error else "",
         f"that are {selection.outcome}" if selection.outcome else "",
@@ -267,16 +258,14 @@ def _first_line(text: str) -> str:
     return next(iter(text.strip().splitlines()), "")
 
 
-def _as_json(task: DeadView) -> dict[str, Any]:
-    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}
-
-
 def _print_task(task: DeadView) -> None:
     echo(f"{_name(task)} {task.handler} {task.kind}".rstrip() + (f": {task.settled}" if task.settled else ""))
     if task.key:
         echo(
             f"  submitted {local_time(task.submitted_ms)}, {task.outcome or 'dead'} {local_time(task.died_ms)}, at {task.place}"
         )
+    if options := options_text(task.description):
+        echo(f"  options {options}")
     if task.retry_of:
         echo(f"  a retry of {task.retry_of}")
     if task.arguments is not None:
@@ -289,14 +278,3 @@ def _print_task(task: DeadView) -> None:
 def print_attempts(attempts: Iterable[AttemptView]) -> None:
     for run in attempts:
         echo(f"  attempt {run.attempt}, {local_time(run.at_ms)}, on {run.node}: {_first_line(run.error)}")
-
-
-def decoded_arguments(encoded: bytes | None) -> Any:
-    """Decode stored arguments for display. Return an explanatory string if they are unreadable."""
-    if encoded is None:
-        return None
-    try:
-        args, kwargs = decode_arguments(encoded)
-    except PayloadError as unreadable:
-        return f"unreadable: {unreadable}"
-    return {"args": list(args), "kwargs": kwargs}

@@ -9,13 +9,13 @@ is *overtaken*, and the effect may have happened twice. The command `overtaken` 
 from __future__ import annotations
 
 from dataclasses import asdict
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
-from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.dead import decoded_arguments, print_attempts
+from quorate.cluster.cli.failures.dead import print_attempts
+from quorate.cluster.cli.failures.task_text import as_json, decoded_arguments
 from quorate.cluster.cli.outcome import (
     EXIT_FAILED,
     JsonOption,
@@ -25,10 +25,10 @@ from quorate.cluster.cli.outcome import (
     error_exit,
     local_time,
 )
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.terminal import Columns, counted, echo, print_json, print_table, table_of
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.views import DoubtView
+from quorate.cluster.values.views import DoubtView, OvertakenView
 
 ERRORS_SHOWN = 5
 
@@ -53,16 +53,18 @@ def list_doubts(
         if len(shown) >= limit:
             break
     if json_output:
-        print_json({"count": count, "doubts": [_as_json(task) for task in shown]})
+        print_json({"count": count, "doubts": [as_json(task) for task in shown]})
         return
-    table = Table(title=f"{len(shown)} of {count} tasks in doubt" if count else "no tasks in doubt")
-    for column in ("key", "since", "attempt", "node", "session", "reason"):
-        table.add_column(column, no_wrap=column != "reason")
-    for task in shown:
-        session = f"{task.session} ({'open' if task.session_open else 'closed'})"
-        since = local_time(task.since_ms) if task.since_ms else ""
-        table.add_row(str(task.key), since, str(task.attempt), task.node, session, task.why)
-    print_table(table)
+    columns: Columns[DoubtView] = {
+        "key": lambda task: task.key,
+        "since": lambda task: local_time(task.since_ms) if task.since_ms else "",
+        "attempt": lambda task: task.attempt,
+        "node": lambda task: task.node,
+        "session": lambda task: f"{task.session} ({'open' if task.session_open else 'closed'})",
+        "reason": lambda task: task.why,
+    }
+    title = f"{len(shown)} of {count} tasks in doubt" if count else "no tasks in doubt"
+    print_table(table_of(shown, columns, "reason", title=title))
 
 
 @doubt.command("show")
@@ -71,7 +73,7 @@ def show_doubts(client: Client, keys: KeysArgument, json_output: JsonOption = Fa
     """Show the arguments, attempts, node and check result of tasks in doubt."""
     found = [task for page in client.doubts(keys, with_tasks=True) for task in page.doubts]
     if json_output:
-        print_json([_as_json(task) for task in found])
+        print_json([as_json(task) for task in found])
     else:
         for task in found:
             _print_task(task)
@@ -140,22 +142,17 @@ def list_overtaken(
     if json_output:
         print_json({"count": page.total, "overtaken": [asdict(task) for task in shown]})
         return
-    table = Table(
-        title=f"{len(shown)} of {page.total} possible duplicate effects"
-        if page.total
-        else "no possible duplicate effects"
-    )
-    for column in ("key", "late run", "taken over by", "at", "outcome"):
-        table.add_column(column, no_wrap=column != "taken over by")
-    for task in shown:
-        table.add_row(
-            str(task.key),
-            _run(task.attempt, task.session, task.node),
-            _run(task.by_attempt, task.by_session, task.by_node) if task.by_attempt else "another session",
-            local_time(task.at_ms) if task.at_ms else "",
-            task.outcome or "unfinished",
-        )
-    print_table(table)
+    columns: Columns[OvertakenView] = {
+        "key": lambda task: task.key,
+        "late run": lambda task: _run(task.attempt, task.session, task.node),
+        "taken over by": lambda task: (
+            _run(task.by_attempt, task.by_session, task.by_node) if task.by_attempt else "another session"
+        ),
+        "at": lambda task: local_time(task.at_ms) if task.at_ms else "",
+        "outcome": lambda task: task.outcome or "unfinished",
+    }
+    count = f"{len(shown)} of {page.total}" if page.total else "no"
+    print_table(table_of(shown, columns, "taken over by", title=f"{count} possible duplicate effects"))
 
 
 def _run(attempt: int, session: int, node: str) -> str:
@@ -163,10 +160,6 @@ def _run(attempt: int, session: int, node: str) -> str:
     run = f"attempt {attempt}" if attempt else "first run"
     owner = f"session {session}" if session else "an unknown session"
     return f"{run} of {owner}" + (f" ({node})" if node else "")
-
-
-def _as_json(task: DoubtView) -> dict[str, Any]:
-    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}
 
 
 def _print_task(task: DoubtView) -> None:

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import asdict
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.dead import decoded_arguments
+from quorate.cluster.cli.failures.task_text import as_json, decoded_arguments, options_text
 from quorate.cluster.cli.outcome import JsonOption, KeyArgument, local_time, seconds
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
@@ -22,9 +21,9 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
     """Explain why a task has not run yet or ran twice, and show its arguments, history and last traceback."""
     view = client.explain(key)
     if json_output:
-        print_json(asdict(view) | {"arguments": decoded_arguments(view.arguments)})
+        print_json(as_json(view))
         return
-    echo(" ".join(filter(None, (str(key), view.handler, view.state))))
+    echo(" ".join(filter(None, (str(key), view.handler, view.state, options_text(view.description)))))
     for why in view.whys:
         echo(f"  {why.sentence}")
     if view.arguments is not None:

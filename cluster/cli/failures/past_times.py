@@ -4,9 +4,18 @@ from __future__ import annotations
 
 import time
 from datetime import datetime
+from typing import Any
+
+import typer
 
 from quorate.cluster.values.configuration.durations import duration_with_units
 from quorate.cluster.values.errors import Refused
+
+
+def past_option(flag: str, selection: str) -> Any:
+    """Return an option for `past_ms`. `selection` starts its help, as in "Only runs that ended since"."""
+    help = f"{selection} this time: 90s, 15m, 2h or 3d ago, or 2026-01-31T12:00 (local time)."
+    return typer.Option(flag, metavar="AGO|TIME", help=help)
 
 
 def past_ms(option: str, text: str) -> int:

@@ -10,15 +10,14 @@ from dataclasses import asdict, replace
 from typing import Annotated
 
 import typer
-from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.past_times import past_ms
+from quorate.cluster.cli.failures.past_times import past_ms, past_option
+from quorate.cluster.cli.failures.task_text import TenantOption, label, search_progress
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, key_argument, local_time, seconds
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import Columns, counted, echo, print_json, print_table, table_of
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import HistoryPage, RunView, TaskFilter
@@ -31,6 +30,7 @@ def tasks(
     client: Client,
     keys: Annotated[list[int] | None, key_argument("Only runs of the tasks with these keys.")] = None,
     handler: HandlerOption = "",
+    tenant: TenantOption = "",
     state: Annotated[
         str,
         typer.Option(
@@ -42,20 +42,8 @@ def tasks(
     error: Annotated[
         str, typer.Option("--error", metavar="TEXT", help="Only runs whose error contains this text.")
     ] = "",
-    since: Annotated[
-        str,
-        typer.Option(
-            "--since",
-            metavar="AGO|TIME",
-            help="Only runs that ended since this time: 90s, 15m, 2h or 3d ago, or 2026-01-31T12:00 (local time).",
-        ),
-    ] = "",
-    until: Annotated[
-        str,
-        typer.Option(
-            "--until", metavar="AGO|TIME", help="Only runs that ended before this time, in the same format as --since."
-        ),
-    ] = "",
+    since: Annotated[str, past_option("--since", "Only runs that ended since")] = "",
+    until: Annotated[str, past_option("--until", "Only runs that ended before")] = "",
     node: Annotated[str, typer.Option("--node", metavar="NAME", help="Only runs on this node.")] = "",
     limit: Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of runs, newest first.")] = 50,
     after: Annotated[
@@ -73,6 +61,7 @@ def tasks(
     task_filter = TaskFilter(
         keys=tuple(keys or ()),
         handler=handler,
+        tenant=tenant,
         state=state,
         node=node,
         since_ms=past_ms("--since", since),
@@ -95,47 +84,37 @@ def tasks(
 
 
 def runs_table(runs: list[RunView]) -> Table:
-    table = Table()
-    for column in ("key", "handler", "state", "ended", "duration", "attempt", "node", "error"):
-        table.add_column(column, no_wrap=column != "error")
-    for run in runs:
-        retry = f" (retry at {local_time(run.again_ms)})" if run.again_ms else ""
-        table.add_row(
-            str(run.key),
-            f"{run.handler} {run.kind}".strip(),
-            run.state,
-            local_time(run.ended_ms),
-            seconds(run.run_s) if run.run_s else "",
-            str(run.attempt or ""),
-            run.node,
-            run.error + retry,
-        )
-    return table
+    columns: Columns[RunView] = {
+        "key": lambda run: run.key,
+        "handler": lambda run: label(run.handler, run.kind, run),
+        "state": lambda run: run.state,
+        "ended": lambda run: local_time(run.ended_ms),
+        "duration": lambda run: seconds(run.run_s) if run.run_s else "",
+        "attempt": lambda run: run.attempt or "",
+        "node": lambda run: run.node,
+        "error": lambda run: run.error + (f" (retry at {local_time(run.again_ms)})" if run.again_ms else ""),
+    }
+    return table_of(runs, columns, "error")
 
 
 def _newest(client: Client, task_filter: TaskFilter, after: str, limit: int) -> tuple[list[RunView], HistoryPage]:
     """Return the newest `limit` runs and the last page, whose `left_out` is the sum over all pages."""
     found: list[RunView] = []
     left_out = 0
-    with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
-        bar = progress.add_task("searching", total=None)
+    with search_progress() as show_progress:
         while True:
             page = next(client.history(task_filter, cursor=after, limit=limit - len(found)))
             found += page.runs
             left_out, after = left_out + page.left_out, page.cursor
-            progress.update(bar, total=page.total, completed=page.looked)
+            show_progress(total=page.total, completed=page.looked)
             if not after or len(found) >= limit:
                 return found, replace(page, left_out=left_out)
 
 
 def _footer(count: int, last_page: HistoryPage) -> str:
     """Describe how far back the search went, what was left out, and how to get the next page."""
-    runs = f"{count} runs" if count != 1 else "1 run"
-    lines = [
-        f"{runs}, searched back to {local_time(last_page.back_to_ms)}"
-        if last_page.back_to_ms
-        else f"{runs}: no task has finished yet"
-    ]
+    searched = f", searched back to {local_time(last_page.back_to_ms)}"
+    lines = [counted(count, "run") + (searched if last_page.back_to_ms else ": no task has finished yet")]
     if last_page.left_out:
         lines.append(
             f"{last_page.left_out} more succeeded in this period, but were not recorded individually because of high volume"

@@ -26,9 +26,10 @@ import typer
 from rich.console import Console
 from rich.markup import escape
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TaskID, TextColumn, TimeElapsedColumn
-from rich.table import Table
+from rich.table import Column, Table
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.clocks import polling
 from quorate.cluster.local.audit import AuditResult, audit_tasks
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
@@ -39,7 +40,6 @@ from quorate.cluster.values.task import TaskState
 from quorate.executor.internal_api import printable
 
 PREFIX = "quorate"
-HANDLERS = ("quorate.cluster.local.demo_handlers",)
 SUBMIT_TASKS = 200  # per call: small enough to keep the progress bar moving, and far below the client's limit
 KILL_AT_SHARE = 0.3  # the leader is killed when this fraction of the tasks has finished
 RESTART_AFTER_S = 5.0  # longer than an election, shorter than the job
@@ -77,43 +77,29 @@ class Report:
 
 
 class LeaderWatch:
-    """Measures the time without a leader, accurate to `VIEW_EVERY_S` plus one request.
-
-    `addresses` must list only the surviving nodes, so that the killed node is never queried.
-    """
+    """Measures for how long none of the given nodes is the leader, from `start` until `stop`."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
-        self._client = Client(",".join(addresses))
-        self._stopping = threading.Event()
-        self._leaderless_since: float | None = time.monotonic()
-        self._without_s = 0.0
+        self._addresses, self._without_s, self._stopping = ",".join(addresses), 0.0, threading.Event()
         self._thread = threading.Thread(target=self._run, name="leader-watch", daemon=True)
-
-    def start(self) -> None:
-        """Start polling. Call it right after the kill; the time is counted from the creation of this object."""
-        self._thread.start()
+        self.start = self._thread.start
 
     def stop(self) -> float:
-        """Stop polling and return the seconds without a leader, including a period that has not ended."""
+        """Return the total number of seconds without a leader."""
         self._stopping.set()
         self._thread.join(10.0)
-        self._client.close()
-        if self._leaderless_since is not None:
-            self._without_s += time.monotonic() - self._leaderless_since
-            self._leaderless_since = None
         return self._without_s
 
     def _run(self) -> None:
-        while not self._stopping.wait(VIEW_EVERY_S):
-            has_leader = False
-            with contextlib.suppress(QuorateError):
-                has_leader = any(view.is_leader for view in self._client.nodes())
-            now = time.monotonic()
-            if has_leader and self._leaderless_since is not None:
-                self._without_s += now - self._leaderless_since
-                self._leaderless_since = None
-            elif not has_leader and self._leaderless_since is None:
-                self._leaderless_since = now
+        had_leader, asked_at = False, time.monotonic()
+        with Client(self._addresses) as client:
+            while not self._stopping.wait(VIEW_EVERY_S):
+                has_leader = False
+                with contextlib.suppress(QuorateError):
+                    has_leader = any(view.is_leader for view in client.nodes())
+                now = time.monotonic()
+                self._without_s += 0.0 if had_leader else now - asked_at
+                had_leader, asked_at = has_leader, now
 
 
 def demo(
@@ -183,7 +169,7 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
         for name in [variable for variable in os.environ if variable.startswith(ENVIRONMENT)]:
             del os.environ[name]  # these settings are for another broker; the demo's has no authentication
         console.print(f"Starting {nodes} nodes ...")
-        cluster = LocalCluster(folder, nodes, HANDLERS, kafka=kafka, prefix=PREFIX)
+        cluster = LocalCluster(folder, nodes, kafka=kafka, prefix=PREFIX)
         cleanup.callback(cluster.down)
         addresses = {node["name"]: node["api"] for node in cluster.up()["nodes"]}
         with Client(",".join(addresses.values())) as client:
@@ -199,7 +185,7 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
         dead = [status for status in statuses if status.state is TaskState.DEAD]
         for status in dead[:DEAD_SHOWN_MAX]:
             console.print(
-                f"[red]Task {status.key} is dead:[/red] {escape(printable(status.error or ''))}", soft_wrap=True
+                f"[red]Task {status.key} is dead:[/red] {escape(printable(status.full_error))}", soft_wrap=True
             )
         return Report(
             files=len(files),
@@ -229,14 +215,8 @@ def _run_job(
 
     If the job stalls, it returns without an error, so that the report shows what is left.
     """
-    with Progress(
-        TextColumn("{task.description:<38}"),
-        BarColumn(),
-        MofNCompleteColumn(),
-        TimeElapsedColumn(),
-        console=console,
-        transient=True,
-    ) as progress:
+    columns = TextColumn("{task.description:<38}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn()
+    with Progress(*columns, console=console, transient=True) as progress:
         keys = _submit(client, files, database, progress)
         bar = progress.add_task("executed", total=len(keys))
         can_lose_a_node = len(addresses) >= 3  # fewer nodes would lose their quorum
@@ -294,12 +274,9 @@ def _show_progress(
 
 def _leader(client: Client) -> str:
     """Return the leader's name. Raises `Unavailable` if there is none within `LEADER_WITHIN_S`."""
-    deadline = time.monotonic() + LEADER_WITHIN_S
-    while time.monotonic() < deadline:
-        for view in client.nodes():
-            if view.is_leader:
-                return view.name
-        time.sleep(VIEW_EVERY_S)
+    for _ in polling(LEADER_WITHIN_S, VIEW_EVERY_S):
+        if leaders := [view.name for view in client.nodes() if view.is_leader]:
+            return leaders[0]
     raise Unavailable(f"no leader was elected within {LEADER_WITHIN_S:g} s: see the nodes' logs")
 
 
@@ -311,10 +288,7 @@ def _effects(database: Path) -> list[int]:
 
 def _table(report: Report) -> Table:
     audit = report.audit
-    table = Table(title="Demo results", show_header=True)
-    table.add_column("measure")
-    table.add_column("value", justify="right")
-    table.add_column("source", style="dim")
+    table = Table("measure", Column("value", justify="right"), Column("source", style="dim"), title="Demo results")
     lost_style = "bold green" if audit.nothing_lost else "bold red"
     table.add_row("submitted", f"{audit.submitted}", f"the records in {report.broker}")
     table.add_row("executed", f"{audit.executed}", "the ledger")

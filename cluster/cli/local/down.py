@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.outcome import JsonOption, reporting_errors
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import print_either
 from quorate.cluster.local.local_cluster import LocalCluster
 
 
@@ -19,7 +19,4 @@ def down(
     """Stop the nodes and the broker of a local cluster. Its data is kept."""
     with reporting_errors():
         ended = LocalCluster.attach(directory).down()
-        if json_output:
-            print_json({"ended": ended})
-        else:
-            echo(f"stopped: {', '.join(ended) or 'nothing was running'}")
+        print_either(json_output, {"ended": ended}, f"stopped: {', '.join(ended) or 'nothing was running'}")

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 
-from quorate.cluster.cli.outcome import NO_NODE
+from quorate.cluster.cli.outcome import NO_NODE, answered
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import QuorateError, Refused, Unavailable
@@ -89,9 +89,7 @@ def summary(views: Sequence[HandlersView], source: str) -> str:
 
 def _other_nodes(client: Client) -> dict[str, str]:
     """Return the API address, by name, of each running node that `client` does not reach. Warn about down nodes."""
-    views = client.nodes()
-    if not views:
-        raise Unavailable(NO_NODE)
+    views = answered(client.nodes())
     # Each view lists the cluster's nodes in `peers`. A node is identified by `peer`, its address for other nodes.
     reached = {view.peer for view in views}
     unreached = [node for view in views for node in view.peers if node.peer not in reached]

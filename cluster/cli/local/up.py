@@ -97,17 +97,9 @@ def up(
             take_over_topics=take_over_topics,
         )
         # An existing cluster keeps its original settings, so warn about options on the command line that differ.
-        explicit = {
-            name: value
-            for name, value in {
-                "nodes": nodes,
-                "voters": voters,
-                "workers": workers,
-                "prefix": prefix,
-                "guarantee": guarantee,
-            }.items()
-            if getattr(context.get_parameter_source(name), "name", "") == "COMMANDLINE"
-        }
+        given = {"nodes": nodes, "voters": voters, "workers": workers, "prefix": prefix, "guarantee": guarantee}
+        sources = {name: getattr(context.get_parameter_source(name), "name", "") for name in given}
+        explicit = {name: value for name, value in given.items() if sources[name] == "COMMANDLINE"}
         for warning in cluster.without_effect(explicit):
             echo(warning, err=True)
         was_running = _is_running(directory)

@@ -42,21 +42,13 @@ def print_findings(findings: Sequence[Finding], machines: Sequence[MachineView],
     """Print the findings. Raises `typer.Exit` if any of them is an error."""
     is_healthy = not any(finding.is_wrong for finding in findings)
     if json_output:
-        report = {
-            "is_well": is_healthy,
-            "findings": list(map(asdict, findings)),
-            "machines": list(map(asdict, machines)),
-        }
-        print_json(report)
+        described = {"findings": list(map(asdict, findings)), "machines": list(map(asdict, machines))}
+        print_json({"is_well": is_healthy, **described})
     else:
         for finding in findings:
             echo(f"{'error  ' if finding.is_wrong else 'warning'}  {finding.about}: {finding.sentence}")
         errors = sum(finding.is_wrong for finding in findings)
-        result = (
-            f"{counted(errors, 'error')}, {counted(len(findings) - errors, 'warning')}"
-            if findings
-            else "no problems found"
-        )
-        echo(f"checked {', '.join(one.node for one in machines)}: {result}")
+        counts = f"{counted(errors, 'error')}, {counted(len(findings) - errors, 'warning')}"
+        echo(f"checked {', '.join(one.node for one in machines)}: {counts if findings else 'no problems found'}")
     if not is_healthy:
         raise typer.Exit(EXIT_FAILED)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from dataclasses import asdict
 
-from rich.table import Table
-
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, seconds
-from quorate.cluster.cli.terminal import print_json, print_table
+from quorate.cluster.cli.terminal import Columns, print_json, print_table, table_of
 from quorate.cluster.client.client import Client
+from quorate.cluster.values.views import LabelView
 
 
 @with_client
@@ -19,20 +18,15 @@ def labels(client: Client, json_output: JsonOption = False) -> None:
     if json_output:
         print_json([asdict(row) for row in rows])
         return
-    table = Table(caption="* new tasks are stored in this lane")
-    for title in ("handler", "kind", "lane", "node", "mean", "p95", "cpu", "samples"):
-        table.add_column(title, no_wrap=True)
-    table.add_column("reason")
-    for row in rows:
-        table.add_row(
-            row.handler,
-            row.kind,
-            f"{row.lane} *" if row.routes else row.lane,  # `routes`: whether new tasks go to this lane
-            row.node,
-            seconds(row.mean_s),
-            seconds(row.p95_s),
-            seconds(row.cpu_s),
-            str(row.samples),
-            row.why,
-        )
-    print_table(table)
+    columns: Columns[LabelView] = {
+        "handler": lambda row: row.handler,
+        "kind": lambda row: row.kind,
+        "lane": lambda row: f"{row.lane} *" if row.routes else row.lane,
+        "node": lambda row: row.node,
+        "mean": lambda row: seconds(row.mean_s),
+        "p95": lambda row: seconds(row.p95_s),
+        "cpu": lambda row: seconds(row.cpu_s),
+        "samples": lambda row: row.samples,
+        "reason": lambda row: row.why,
+    }
+    print_table(table_of(rows, columns, "reason", caption="* new tasks are stored in this lane"))

@@ -14,10 +14,9 @@ import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.outcome import NO_NODE, JsonOption
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.outcome import JsonOption, answered
+from quorate.cluster.cli.terminal import counted, echo, new_table, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.views import NodeView, PeerView
 
 EXPIRES_SOON = timedelta(days=30)
@@ -32,9 +31,7 @@ def nodes(
     json_output: JsonOption = False,
 ) -> None:
     """List the reachable nodes with their state, leader and load."""
-    views = client.nodes()
-    if not views:
-        raise Unavailable(NO_NODE)
+    views = answered(client.nodes())
     if latency:
         # Also ask the members whose addresses were not given, so that the matrix is complete.
         apis = {view.api for view in views} | {peer.api for view in views for peer in view.peers if peer.api}
@@ -48,12 +45,8 @@ def nodes(
     if json_output:
         print_json([asdict(view) for view in views])
         return
-    table = Table()
-    for title in ("node", "api", "state", "leader", "executed", "running/slots+queued", "round trips"):
-        table.add_column(title, no_wrap=True)
-    for view in views:
-        table.add_row(*_row(view))
-    print_table(table)
+    titles = "node", "api", "state", "leader", "executed", "running/slots+queued", "round trips"
+    print_table(new_table(*titles, rows=map(_row, views)))
     for view in views:
         if view.why_not_ready:
             echo(f"{view.name} is not ready: {view.why_not_ready}")
@@ -79,18 +72,14 @@ def _matrix(views: Sequence[NodeView]) -> Table:
     """Return a table of round-trip times, with a row and a column for each node."""
     trips = {view.name: {peer.name: peer for peer in view.peers} for view in views}
     names = sorted(trips.keys() | {name for row in trips.values() for name in row})
-    table = Table(title="round trips in ms")
-    for title in ("from", *names):
-        table.add_column(title, no_wrap=True)
-    for source in names:
-        row = trips.get(source)
-        cells = ["does not answer" if row is None else _trip(row, source, target) for target in names]
-        table.add_row(source, *cells)
-    return table
+    rows = ([source, *(_trip(trips.get(source), source, target) for target in names)] for source in names)
+    return new_table("from", *names, rows=rows, title="round trips in ms")
 
 
-def _trip(row: Mapping[str, PeerView], source: str, target: str) -> str:
+def _trip(row: Mapping[str, PeerView] | None, source: str, target: str) -> str:
     """Return the matrix cell for the link from `source` to `target`. `row` has the peers of `source` by name."""
+    if row is None:
+        return "does not answer"
     if source == target or target not in row:
         return ""
     peer = row[target]

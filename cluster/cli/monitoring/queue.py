@@ -5,20 +5,20 @@ An *unfinished* task is waiting, running, delayed or awaiting a retry.
 
 from __future__ import annotations
 
-import json
 import time
 from dataclasses import asdict, replace
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.dead import decoded_arguments
+from quorate.cluster.cli.failures.task_text import TenantOption, as_json, label
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, WhoOption, local_time, seconds
 from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
 from quorate.cluster.client.client import Client
+from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.node.queues.unfinished_pages import RUNNING, STATES, WAITING
 from quorate.cluster.values.views import UnfinishedPage, UnfinishedView
 
@@ -55,7 +55,7 @@ def list_tasks(
         str, typer.Option("--state", metavar="|".join(STATES), help="State of the tasks. A due retry is waiting.")
     ] = WAITING,
     handler: HandlerOption = "",
-    tenant: Annotated[str, typer.Option("--tenant", metavar="ID", help="Only tasks of this tenant.")] = "",
+    tenant: TenantOption = "",
     limit: Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of tasks.")] = 50,
     after: Annotated[
         str, typer.Option("--after", metavar="CURSOR", help="Continue from the cursor printed with the previous page.")
@@ -79,7 +79,7 @@ def list_tasks(
             break
     page = replace(page, tasks=tuple(found), is_complete=is_complete)
     if json_output:
-        print_json({"tasks": list(map(_as_json, found)), "cursor": page.cursor, "is_complete": is_complete})
+        print_json({"tasks": list(map(as_json, found)), "cursor": page.cursor, "is_complete": is_complete})
         return
     if not found and handler:
         warn_if_unknown(client, handler)
@@ -111,9 +111,8 @@ def _print_page(page: UnfinishedPage, state: str) -> None:
             table.add_column(column, no_wrap=column in ("key", when), overflow="fold")
         for task in page.tasks:
             error = f"attempt {task.failed_attempts}: {task.error}" if task.failed_attempts else ""
-            table.add_row(
-                str(task.key), f"{task.handler} {task.kind}".strip(), _when(task), _format_arguments(task), error
-            )
+            handler = label(task.handler, task.kind, task.description)
+            table.add_row(str(task.key), handler, _when(task), _format_arguments(task), error)
         print_table(table)
     echo(counted(len(page.tasks), f"{state} task"))
     if page.cursor:
@@ -133,14 +132,5 @@ def _age(since_ms: int) -> str:
 
 def _format_arguments(task: UnfinishedView) -> str:
     """Format the arguments as in a call, such as `1, to="a"`."""
-    decoded = decoded_arguments(task.arguments)
-    if not isinstance(decoded, dict):
-        return decoded or "(too large to list)"
-    prefixed = [("", value) for value in decoded["args"]]
-    prefixed += [(f"{name}=", value) for name, value in decoded["kwargs"].items()]
-    text = ", ".join(prefix + json.dumps(value, default=str, ensure_ascii=False) for prefix, value in prefixed)
+    text = "(too large to list)" if task.arguments is None else call_text(task.arguments)
     return text if len(text) <= ARGUMENTS_CHARACTERS_MAX else f"{text[:ARGUMENTS_CHARACTERS_MAX]}..."
-
-
-def _as_json(task: UnfinishedView) -> dict[str, Any]:
-    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}

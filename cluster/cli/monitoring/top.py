@@ -9,10 +9,10 @@ import select
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict
 from itertools import count
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from rich.console import Group
@@ -21,8 +21,9 @@ from rich.table import Table
 from rich.text import Text
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.outcome import NO_NODE, JsonOption, duration_option, local_time, seconds
-from quorate.cluster.cli.terminal import PlainConsole, print_json
+from quorate.cluster.cli.monitoring.lanes import MEBIBYTE, backlog_table
+from quorate.cluster.cli.outcome import JsonOption, answered, duration_option, local_time, seconds
+from quorate.cluster.cli.terminal import PlainConsole, new_table, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.node.monitoring.activity import Activity, ClusterSample, activity
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -30,7 +31,7 @@ from quorate.cluster.values.views import RunView, TaskFilter
 
 RUNS_MAX = 100
 FIXED_LINES = 5  # the headings and one blank line at the bottom
-MEBIBYTE = 1 << 20
+STYLE: dict[str, Any] = {"box": None, "pad_edge": False, "header_style": "reverse"}  # of the tables
 
 
 @with_client
@@ -69,15 +70,11 @@ def top(
 
 def _snapshot(client: Client, failures: bool) -> ClusterSample:
     """Take a snapshot of the cluster. Raises `Unavailable` if no node answers."""
-    nodes = client.nodes()
-    if not nodes:
-        raise Unavailable(NO_NODE)
+    nodes = answered(client.nodes())
     runs: list[RunView] = []
     for state in ("failed", "dead") if failures else ("",):  # "" selects all states
-        try:
+        with suppress(Unavailable, Refused):  # the other tables are useful without the history
             runs += next(client.history(TaskFilter(state=state), limit=RUNS_MAX)).runs
-        except (Unavailable, Refused):  # the other tables are useful without the history
-            continue
     runs.sort(key=lambda run: run.ended_ms, reverse=True)
     return ClusterSample(at_s=time.monotonic(), nodes=nodes, lanes=client.lanes(), runs=runs)
 
@@ -87,44 +84,24 @@ def _render(now: Activity, height: int) -> Group:
     head = Text(f"{now.ended_per_s:.0f} finished/s, {now.failed_per_s:.0f} failed/s    {time.strftime('%H:%M:%S')}")
     health_lines = now.needs
     max_rows = max(3, height - FIXED_LINES - len(now.nodes) - len(now.backlog) - len(health_lines))
-    return Group(head, *health_lines, _nodes(now), _backlog(now), _runs(now, max_rows))
+    return Group(head, *health_lines, _nodes(now), backlog_table(now.backlog, **STYLE), _runs(now, max_rows))
 
 
 def _nodes(now: Activity) -> Table:
-    table = _table("node", "state", "finished/s", "running/slots", "queued", "processes", "memory")
+    table = new_table("node", "state", "finished/s", "running/slots", "queued", "processes", "memory", **STYLE)
     for node in now.nodes:
-        table.add_row(
-            node.name + (" (leader)" if node.is_leader else ""),
-            node.state,
-            f"{node.ended_per_s:.0f}",
-            f"{node.running}/{node.slots}",
-            str(node.queued),
-            str(node.processes),
-            f"{node.memory_bytes // MEBIBYTE} MiB",
-        )
-    return table
-
-
-def _backlog(now: Activity) -> Table:
-    table = _table("lane", "unfinished tasks", "estimated work", "")
-    for entry in now.backlog:
-        table.add_row(entry.lane, str(entry.tasks), seconds(entry.seconds), "paused" if entry.paused else "")
+        name, memory = node.name + (" (leader)" if node.is_leader else ""), f"{node.memory_bytes // MEBIBYTE} MiB"
+        load = f"{node.ended_per_s:.0f}", f"{node.running}/{node.slots}", str(node.queued), str(node.processes)
+        table.add_row(name, node.state, *load, memory)
     return table
 
 
 def _runs(now: Activity, max_rows: int) -> Table:
-    table = _table("ended", "key", "handler", "state", "duration", "node", "error")
+    table = new_table("ended", "key", "handler", "state", "duration", "node", "error", **STYLE)
     for run in now.runs[:max_rows]:
         ran = seconds(run.run_s) if run.run_s else ""
         handler = f"{run.handler} {run.kind}".rstrip()
         table.add_row(local_time(run.ended_ms), str(run.key), handler, run.state, ran, run.node, run.error)
-    return table
-
-
-def _table(*titles: str) -> Table:
-    table = Table(box=None, pad_edge=False, header_style="reverse")
-    for title in titles:
-        table.add_column(title, no_wrap=True, overflow="ellipsis")
     return table
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections import Counter
 from dataclasses import asdict
+from itertools import filterfalse
 from pathlib import Path
 from typing import Annotated
 
@@ -57,11 +58,7 @@ def cancel(
 
 def _print_cancellations(answers: list[Cancellation]) -> None:
     """Print each answer. If there are many, print only some that were not cancelled, and the count of each state."""
-    listed = (
-        answers
-        if len(answers) <= LISTED_MAX
-        else [cancellation for cancellation in answers if not cancellation][:LISTED_MAX]
-    )
+    listed = answers if len(answers) <= LISTED_MAX else list(filterfalse(None, answers))[:LISTED_MAX]
     for cancellation in listed:
         echo(describe_cancellation(cancellation))
     if len(answers) > LISTED_MAX:

@@ -1,4 +1,4 @@
-"""Parses the JSON that users give to commands: the arguments of a task, and the records of a task file."""
+"""Parses the JSON that users give to commands: the records of a task file."""
 
 from __future__ import annotations
 
@@ -7,21 +7,13 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.cluster.client.submitting.json_tasks import TOO_DEEP, parse_json
+from quorate.cluster.client.submitting.json_tasks import TOO_DEEP
 from quorate.cluster.values.errors import Refused
 
 FORMAT = 'use JSON Lines, one object per line, such as {"handler": "send_mail", "args": ["ann@example.com"]}'
 _GAP = re.compile(r"[\s\ufeff]*")  # files that were concatenated have a byte order mark in the middle
 # A CSV file: its first line does not start like JSON and has a delimiter, or is only the heading "handler" or "args".
 _DELIMITED = re.compile(r"[^\n{\[][^\n]*[,;\t|]|(?i:handler|args)\s*\n")
-
-
-def parse_arguments(text: str) -> list[object] | dict[str, object]:
-    """Return the value of `--args`. Raises `Refused`."""
-    value = parse_json(text, "--args")
-    if not isinstance(value, list | dict):
-        raise Refused(f"--args is {text[:40]!r}: give a JSON list or an object")
-    return value
 
 
 def read_records(text: str, file: str) -> tuple[str, list[tuple[int, Any]]]:

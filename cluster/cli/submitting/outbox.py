@@ -12,17 +12,16 @@ from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
-from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.dead import decoded_arguments
+from quorate.cluster.cli.failures.task_text import decoded_arguments
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.outcome import JsonOption, local_time, reporting_errors
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.terminal import Columns, counted, echo, print_json, print_table, table_of
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import connector, database_of, describe_error
 from quorate.cluster.outbox.outbox import Outbox
-from quorate.cluster.outbox.outbox_table import TABLE, OutboxTable
+from quorate.cluster.outbox.outbox_table import TABLE, OutboxRow, OutboxTable
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.executor.internal_api import LogForm
 
@@ -71,15 +70,15 @@ def list_refused(
     if json_output:
         print_json([asdict(row) | {"arguments": decoded_arguments(row.arguments)} for row in found])
         return
-    output = Table(title=f"{len(found)} refused tasks" if found else "no refused tasks")
-    for column in ("id", "key", "handler", "submitted", "next try", "error"):
-        output.add_column(column, no_wrap=column != "error")
-    for row in found:
-        next_try = "manual retry only" if row.try_ms is None else local_time(row.try_ms)
-        output.add_row(
-            row.id, str(row.task_key or ""), row.handler, local_time(row.submitted_ms), next_try, str(row.error)
-        )
-    print_table(output)
+    columns: Columns[OutboxRow] = {
+        "id": lambda row: row.id,
+        "key": lambda row: row.task_key or "",
+        "handler": lambda row: row.handler,
+        "submitted": lambda row: local_time(row.submitted_ms),
+        "next try": lambda row: "manual retry only" if row.try_ms is None else local_time(row.try_ms),
+        "error": lambda row: row.error,
+    }
+    print_table(table_of(found, columns, "error", title=f"{len(found) or 'no'} refused tasks"))
 
 
 @outbox.command()

@@ -11,14 +11,14 @@ from dataclasses import asdict
 from typing import Annotated, Any
 
 import typer
-from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client, with_client_reserving
+from quorate.cluster.cli.failures.task_text import ArgsOption
 from quorate.cluster.cli.outcome import JsonOption, WhoOption, duration_option, local_time, seconds
-from quorate.cluster.cli.submitting.json_input import parse_arguments
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import echo, new_table, print_either, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.schedule_calls import FIRE_TIMES_SHOWN
+from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Misfire, Overlap, cron_warnings
 from quorate.cluster.values.timing import read_moment
@@ -58,9 +58,7 @@ def add_schedule(
     zone: Annotated[
         str, typer.Option(help="IANA time zone for --cron and --at, such as Europe/Berlin. Default for --cron: UTC.")
     ] = "",
-    args: Annotated[
-        str, typer.Option("--args", help="Arguments for the handler: a JSON list (positional) or object (keyword).")
-    ] = "[]",
+    args: ArgsOption = "[]",
     misfire: Annotated[
         Misfire,
         typer.Option(
@@ -121,11 +119,9 @@ def add_schedule(
     for warning in cron_warnings(cron):
         echo(f"warning: {warning}", err=True)
     views = client.schedules.list(name, coming=1)
-    if json_output:
-        print_json({"name": name, "is_new": is_new, "next": _next(views[0]) if views else None})
-        return
-    suffix = f", next at {_next(views[0])}" if views else ""
-    echo(f"{name} is scheduled{suffix}" if is_new else f"{name} already exists{suffix}")
+    next_time = _next(views[0]) if views else None
+    text = f"{name} {'is scheduled' if is_new else 'already exists'}" + (f", next at {next_time}" if views else "")
+    print_either(json_output, {"name": name, "is_new": is_new, "next": next_time}, text)
 
 
 @schedule.command("list")
@@ -139,13 +135,8 @@ def list_schedules(client: Client, json_output: JsonOption = False) -> None:
     if not views:
         echo("no schedules")
         return
-    table = Table()
-    for column in ("name", "handler", "when", "next", "fired", "last"):
-        table.add_column(column, no_wrap=True)
-    for view in views:
-        last = f"{local_time(view.last_ms)} (task {view.last_key})" if view.last_key else ""
-        table.add_row(view.name, view.handler, _when(view), _next(view), str(view.fired), last)
-    print_table(table)
+    rows = ((view.name, view.handler, _when(view), _next(view), view.fired, _last(view)) for view in views)
+    print_table(new_table("name", "handler", "when", "next", "fired", "last", rows=rows))
 
 
 @schedule.command()
@@ -170,15 +161,13 @@ def show(client: Client, name: NameArgument, json_output: JsonOption = False) ->
         ("time argument", view.time_argument),
         ("changed", f"{local_time(view.changed_ms)} by {view.who}"),
         ("fired", f"{view.fired} ({view.waiting} not yet stored in Kafka)" if view.waiting else view.fired),
-        ("last", f"{local_time(view.last_ms)} (task {view.last_key})" if view.last_key else ""),
+        ("last", _last(view)),
         ("last skipped", _skipped(view)),
         ("next", "\n".join(view.coming) or _next(view)),
     ]
-    table = Table(title=view.name, show_header=False)
-    for label, value in rows:
-        if value != "":
-            table.add_row(label, str(value))
-    print_table(table)
+    print_table(
+        new_table(wrapped=("", ""), rows=(row for row in rows if row[1] != ""), title=view.name, show_header=False)
+    )
 
 
 @schedule.command("next")
@@ -191,12 +180,8 @@ def next_times(
 ) -> None:
     """Print a schedule's next fire times, in its time zone."""
     view = _find_schedule(client, name, count)
-    if json_output:
-        print_json(view.coming)
-    elif view.coming:
-        echo("\n".join(f"{fire_time}  {view.zone}" for fire_time in view.coming))
-    else:
-        echo(_next(view))
+    lines = [f"{fire_time}  {view.zone}" for fire_time in view.coming]
+    print_either(json_output, view.coming, "\n".join(lines) or _next(view))
 
 
 @schedule.command()
@@ -223,10 +208,7 @@ def resume(client: Client, name: NameArgument, who: WhoOption = None) -> None:
 def run(client: Client, name: NameArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Run a schedule's task now, in addition to its regular firings, and print the task's key."""
     key = client.schedules.run(name, who=who).key
-    if json_output:
-        print_json({"key": key, "name": name})
-    else:
-        echo(key)
+    print_either(json_output, {"key": key, "name": name}, key)
 
 
 @schedule.command()
@@ -257,6 +239,10 @@ def _next(view: ScheduleView) -> str:
     if view.error:
         return f"unknown: {view.error}"
     return view.coming[0] if view.coming else "never again"
+
+
+def _last(view: ScheduleView) -> str:
+    return f"{local_time(view.last_ms)} (task {view.last_key})" if view.last_key else ""
 
 
 def _skipped(view: ScheduleView) -> str:

@@ -7,8 +7,9 @@ from dataclasses import asdict
 import typer
 
 from quorate.cluster.cli.cluster_command import with_client
+from quorate.cluster.cli.failures.task_text import options_text
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, OptionalKeysArgument, local_time
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import print_either
 from quorate.cluster.client.client import Client
 from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
@@ -28,21 +29,14 @@ def status(client: Client, keys: OptionalKeysArgument = None, json_output: JsonO
     if not keys:
         _print_health(client, json_output)
         return
-    statuses = client.statuses(keys)
-    if json_output:
-        described = [status_json(task) for task in statuses]
-        print_json(described[0] if len(described) == 1 else described)
-        return
-    for task in statuses:
-        echo(status_line(task))
+    statuses = client.statuses(keys, describe=True)
+    described = [status_json(task) for task in statuses]
+    print_either(json_output, described[0] if len(described) == 1 else described, "\n".join(map(status_line, statuses)))
 
 
 def _print_health(client: Client, json_output: bool) -> None:
     found = health(client.nodes())
-    if json_output:
-        print_json(asdict(found))
-    else:
-        echo("\n".join(found.sentences))
+    print_either(json_output, asdict(found), "\n".join(found.sentences))
     if not found.is_well:
         raise typer.Exit(EXIT_FAILED)
 
@@ -50,23 +44,15 @@ def _print_health(client: Client, json_output: bool) -> None:
 def status_line(task: TaskStatus) -> str:
     where = f" on {task.node}" if task.node and task.state is TaskState.RUNNING else ""
     line = _details(task)
-    return f"{task.key} {task.state.value}{where}" + (f": {line}" if line else "")
+    options = options_text(task.description)
+    return (
+        f"{task.key} {task.state.value}{where}" + (f" ({options})" if options else "") + (f": {line}" if line else "")
+    )
 
 
 def status_json(task: TaskStatus) -> dict[str, object]:
-    progress = None if task.progress is None else asdict(task.progress)
-    return {
-        "key": task.key,
-        "state": task.state.value,
-        "error": task.error,
-        "node": task.node,
-        "progress": progress,
-        "attempt": task.attempt,
-        "session": task.session,
-        "due_ms": task.due_ms,
-        "when_due": task.when_due,
-        "traceback": task.traceback,
-    }
+    shown = {name: value for name, value in asdict(task).items() if name not in ("result", "is_result_gone")}
+    return shown | {"state": task.state.value}
 
 
 def _details(task: TaskStatus) -> str:

@@ -12,13 +12,16 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from inspect import Parameter
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
+from quorate.cluster.cli.derived_options import expanding
+from quorate.cluster.cli.failures.task_text import ArgsOption
 from quorate.cluster.cli.known_handlers import HandlerArgument
 from quorate.cluster.cli.outcome import (
     EXIT_REFUSED,
@@ -30,47 +33,55 @@ from quorate.cluster.cli.outcome import (
     error_exit,
     reporting_errors,
 )
-from quorate.cluster.cli.submitting.json_input import parse_arguments
 from quorate.cluster.cli.submitting.task_file import TaskFile, Totals
-from quorate.cluster.cli.terminal import counted, echo, print_json
+from quorate.cluster.cli.terminal import counted, echo, print_either, print_json
 from quorate.cluster.client.client import Client
+from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.client.submitting.submit_errors import error_of
-from quorate.cluster.values.definition import help_of
-from quorate.cluster.values.dependencies import RunIf, encode_after
+from quorate.cluster.values.dependencies import RunIf
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.task import UNIQUE_FOR_S, UNIQUE_SCOPE_HELP, NewTask
+from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP
 from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.timing import WhenDue, read_moment
 from quorate.executor import Guarantee
 
+# The options whose flag has another type or default than their field of `NewTask`.
+FLAG_TYPES: Mapping[str, tuple[Any, Any]] = {
+    "guarantee": (Guarantee | None, None),
+    "when_due": (WhenDue, WhenDue.RUN),
+    "at": (str, ""),
+    "after": (list[str] | None, None),
+    "run_if": (RunIf, RunIf.SUCCEEDED),
+}
+METAVARS = {"at": "TIME", "tenant": "NAME", "after": "KEY,..."} | dict.fromkeys(
+    ("unique", "unique_scope", "order_key", "debounce_key"), "VALUE"
+)
 
+
+def _flag(name: str) -> str:
+    return "--" + name.removesuffix("_s").replace("_", "-")
+
+
+def _parameter(name: str, default: object, help: str) -> Parameter:
+    hint, default = FLAG_TYPES.get(name, (type(default), default))
+    option = typer.Option(_flag(name), help=help, metavar=METAVARS.get(name))
+    annotation = Annotated[hint, duration_option(_flag(name), help) if name.endswith("_s") else option]  # type: ignore[valid-type]
+    return Parameter(name, Parameter.KEYWORD_ONLY, default=default, annotation=annotation)
+
+
+FLAGS = [_parameter(one.name.removesuffix("_ms"), one.default, one.metadata["help"]) for one in TASK_OPTIONS]
+FLAGS.append(_parameter("unique_scope", "", UNIQUE_SCOPE_HELP))
+
+
+@expanding(
+    "options", FLAGS, lambda **given: {one.name: given[one.name] for one in FLAGS if given[one.name] != one.default}
+)
 def submit(
+    *,
     name: HandlerArgument = None,
-    args: Annotated[
-        str, typer.Option("--args", help="Arguments for the handler: a JSON list (positional) or object (keyword).")
-    ] = "[]",
-    kind: Annotated[str, typer.Option(help=help_of(NewTask, "kind"))] = "",
-    unique: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "unique"))] = "",
-    unique_scope: Annotated[str, typer.Option(metavar="VALUE", help=UNIQUE_SCOPE_HELP)] = "",
-    unique_for_s: Annotated[float, duration_option("--unique-for", help_of(NewTask, "unique_for_s"))] = UNIQUE_FOR_S,
-    guarantee: Annotated[
-        Guarantee | None, typer.Option(help=help_of(NewTask, "guarantee"), show_default="the handler's")
-    ] = None,
-    delay_s: Annotated[float, duration_option("--delay", help_of(NewTask, "delay_s"))] = 0.0,
-    at: Annotated[str, typer.Option(metavar="TIME", help=help_of(NewTask, "at_ms"))] = "",
-    when_due: Annotated[WhenDue, typer.Option(help=help_of(NewTask, "when_due"))] = WhenDue.RUN,
-    expires_s: Annotated[float, duration_option("--expires", help_of(NewTask, "expires_s"))] = 0.0,
-    priority: Annotated[str, typer.Option(help=help_of(NewTask, "priority"))] = "normal",
-    tenant: Annotated[str, typer.Option(metavar="NAME", help=help_of(NewTask, "tenant"))] = "",
-    order_key: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "order_key"))] = "",
-    debounce_key: Annotated[str, typer.Option(metavar="VALUE", help=help_of(NewTask, "debounce_key"))] = "",
-    max_delay_s: Annotated[float, duration_option("--max-delay", help_of(NewTask, "max_delay_s"))] = 0.0,
-    cost: Annotated[int, typer.Option(help=help_of(NewTask, "cost"))] = 1,
-    after: Annotated[
-        list[str] | None, typer.Option(metavar="KEY,...", help=help_of(NewTask, "after"), show_default=False)
-    ] = None,
-    run_if: Annotated[RunIf, typer.Option(help=help_of(NewTask, "run_if"))] = RunIf.SUCCEEDED,
+    args: ArgsOption = "[]",
+    options: dict[str, Any],
     key: Annotated[
         int,
         typer.Option(
@@ -95,29 +106,10 @@ def submit(
     """
     with reporting_errors():
         if file is not None:
-            _refuse_with_file(
-                {
-                    "--args": args != "[]",
-                    "--kind": kind,
-                    "--priority": priority != "normal",
-                    "--unique": unique,
-                    "--unique-scope": unique_scope,
-                    "--unique-for": unique_for_s != UNIQUE_FOR_S,
-                    "--guarantee": guarantee,
-                    "--when-due": when_due is not WhenDue.RUN,
-                    "--delay": delay_s,
-                    "--at": at,
-                    "--expires": expires_s,
-                    "--tenant": tenant,
-                    "--order-key": order_key,
-                    "--debounce-key": debounce_key,
-                    "--max-delay": max_delay_s,
-                    "--cost": cost != 1,
-                    "--after": after,
-                    "--run-if": run_if is not RunIf.SUCCEEDED,
-                    "--key": key,
-                }
-            )
+            if given := [*(["args"] if args != "[]" else []), *options, *(["key"] if key else [])]:
+                raise SettingsError(
+                    f"{_flag(given[0])} and --file were both given: set the option on each task in the file"
+                )
             tasks = TaskFile(file, default_handler=name)
             with client_for(api, directory) as client:
                 totals = _submit_file(client, tasks)
@@ -125,54 +117,25 @@ def submit(
             return
         if name is None:
             raise SettingsError("nothing to submit: give the handler's NAME, or --file tasks.jsonl")
-        task = new_task(
-            name,
-            parse_arguments(args),
-            kind=kind,
-            priority=priority,
-            unique=unique,
-            unique_scope=unique_scope,
-            unique_for_s=unique_for_s,
-            guarantee=guarantee or "",
-            delay_s=delay_s,
-            at=read_moment(at) if at else None,
-            when_due=when_due,
-            expires_s=expires_s,
-            tenant=tenant,
-            order_key=order_key,
-            debounce_key=debounce_key,
-            max_delay_s=max_delay_s,
-            cost=cost,
-            run_if=run_if.value,
-        )
-        if after is not None:
-            task = replace(task, after=_encode_keys(after))
+        options |= {"at": read_moment(options["at"])} if "at" in options else {}
+        options |= {"after": _keys(options["after"])} if "after" in options else {}
+        task = new_task(name, parse_arguments(args), **options)
         with client_for(api, directory, keys_block=1) as client:
             (answer,) = client.submit_tasks([replace(task, key=key)])
         if answer.error is not None:
             raise error_of(answer, retry_hint="--key ")
-    if json_output:
-        print_json({"key": answer.key, "handler": name, "was_bound": answer.was_bound})
-    else:
-        echo(answer.key)
-        if answer.was_bound and not debounce_key:
-            echo(
-                f"duplicate: task {answer.key} already has the unique value {task.unique!r}; no new task was created",
-                err=True,
-            )
+    print_either(json_output, {"key": answer.key, "handler": name, "was_bound": answer.was_bound}, answer.key)
+    if answer.was_bound and not (task.debounce_key or json_output):
+        echo(
+            f"duplicate: task {answer.key} already has the unique value {task.unique!r}; no new task was created",
+            err=True,
+        )
 
 
-def _encode_keys(values: Sequence[str]) -> bytes:
-    """Encode the keys of --after. An empty value is refused, because it usually comes from a submit that has failed."""
+def _keys(values: Sequence[str]) -> list[int | str]:
+    """Parse the keys of --after. An empty value is refused, because it usually comes from a submit that has failed."""
     words = [word for value in values for word in value.replace(",", " ").split() or [value]]
-    return encode_after([parse_key(word) or word for word in words])
-
-
-def _refuse_with_file(options: Mapping[str, object]) -> None:
-    """Raise `SettingsError` if a single task's option was given with --file. A truthy value means it was given."""
-    for option, is_set in options.items():
-        if is_set:
-            raise SettingsError(f"{option} and --file were both given: set the option on each task in the file")
+    return [parse_key(word) or word for word in words]
 
 
 def _submit_file(client: Client, tasks: TaskFile) -> Totals:

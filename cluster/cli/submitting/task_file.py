@@ -27,7 +27,6 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from types import TracebackType
 from typing import IO, Any
 
 from quorate.cluster.cli.submitting.json_input import read_records
@@ -178,9 +177,7 @@ class TaskFile:
             self._write({"format": 1, "digest": self._digest, "tasks": self.count})
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._close_journal()
 
     def _close_journal(self) -> None:

@@ -1,4 +1,4 @@
-"""`quorate unique free`: releases the unique value of a finished task, so that it can be submitted again."""
+"""`quorate unique`: finds the task that has an idempotency key, or releases that key for another submit."""
 
 from __future__ import annotations
 
@@ -7,36 +7,41 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.outcome import JsonOption, WhoOption
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, error_exit
+from quorate.cluster.cli.submitting.status import status_json, status_line
+from quorate.cluster.cli.terminal import print_either
 from quorate.cluster.client.client import Client
 
 unique = typer.Typer(
-    no_args_is_help=True, help="Release the idempotency keys (`unique` values) used for deduplication."
+    no_args_is_help=True, help="Look up and release the idempotency keys (`unique` values) used for deduplication."
 )
 
 
-@unique.callback()
-def _group() -> None:
-    """Keep `free` a subcommand. Without a callback, Typer collapses a group that has only one command."""
+ValueArgument = Annotated[
+    str, typer.Argument(help="The `unique` value that the task was submitted with.", show_default=False)
+]
 
 
 @unique.command()
 @with_client
-def free(
-    client: Client,
-    value: Annotated[
-        str, typer.Argument(help="The `unique` value that the task was submitted with.", show_default=False)
-    ],
-    who: WhoOption = None,
-    json_output: JsonOption = False,
-) -> None:
+def show(client: Client, value: ValueArgument, json_output: JsonOption = False) -> None:
+    """Show the key and status of the task that has a unique value.
+
+    Exits with status 1 if the value was never submitted, or its deduplication window has ended.
+    """
+    if not (key := client.find_unique(value)):
+        raise error_exit(f"no task has the unique value {value!r}", EXIT_FAILED)
+    status = client.status(key, describe=True)
+    print_either(json_output, status_json(status), status_line(status))
+
+
+@unique.command()
+@with_client
+def free(client: Client, value: ValueArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Release a unique value, so that the next submit with it creates a new task.
 
     Refused while the task that holds the value is unfinished.
     """
     key = client.free_unique(value, who=who)
-    if json_output:
-        print_json({"value": value, "key": key})
-    else:
-        echo(f"{value!r} is released: it belonged to task {key}" if key else f"{value!r} was not in use")
+    text = f"{value!r} is released: it belonged to task {key}" if key else f"{value!r} was not in use"
+    print_either(json_output, {"value": value, "key": key}, text)

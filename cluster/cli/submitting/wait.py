@@ -7,7 +7,7 @@ import typer
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, TimeoutOption
 from quorate.cluster.cli.submitting.status import status_json, status_line
-from quorate.cluster.cli.terminal import echo, print_json
+from quorate.cluster.cli.terminal import print_either
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.task import TaskState
 
@@ -20,10 +20,6 @@ def wait(client: Client, keys: KeysArgument, timeout_s: TimeoutOption = 60.0, js
     """
     client.wait(keys, timeout_s)
     statuses = client.statuses(keys)
-    if json_output:
-        print_json([status_json(task) for task in statuses])
-    else:
-        for task in statuses:
-            echo(status_line(task))
+    print_either(json_output, list(map(status_json, statuses)), "\n".join(map(status_line, statuses)))
     if any(task.state is not TaskState.DONE for task in statuses):
         raise typer.Exit(EXIT_FAILED)

@@ -7,14 +7,13 @@ from dataclasses import asdict
 from typing import Annotated
 
 import typer
-from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.local.reloading import RELOAD_S, reload_everywhere, require_live, summary
-from quorate.cluster.cli.outcome import NO_NODE, JsonOption, TimeoutOption, WhoOption, local_time
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.outcome import JsonOption, TimeoutOption, WhoOption, answered, local_time
+from quorate.cluster.cli.terminal import counted, echo, new_table, print_json, print_table
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import HandlersView
 
 SourceArgument = Annotated[
@@ -39,10 +38,7 @@ handlers = typer.Typer(no_args_is_help=True, help="List, reload, disable and ren
 @with_client
 def list_handlers(client: Client, json_output: JsonOption = False) -> None:
     """List each node's handler sources, the tasks waiting for a missing handler, and active renames."""
-    views = client.handlers()
-    if not views:
-        raise Unavailable(NO_NODE)
-    _show(views, json_output)
+    _show(answered(client.handlers()), json_output)
 
 
 @handlers.command()
@@ -127,11 +123,7 @@ def _show(views: Sequence[HandlersView], json_output: bool) -> None:
     if json_output:
         print_json([asdict(view) for view in views])
         return
-    table = Table(title="handlers")
-    for title in ("node", "source", "version", "state"):
-        table.add_column(title, no_wrap=True)
-    table.add_column("handlers")
-    table.add_column("last error")
+    table = new_table("node", "source", "version", "state", wrapped=["handlers", "last error"], title="handlers")
     for view in views:
         for source in view.sources:
             table.add_row(view.node, source.name, source.version, source.state, ", ".join(source.handlers), source.why)

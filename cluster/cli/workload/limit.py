@@ -15,13 +15,14 @@ from rich.table import Table
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.known_handlers import warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, WhoOption, YesOption, local_time
-from quorate.cluster.cli.terminal import echo, print_json, print_table
+from quorate.cluster.cli.terminal import echo, new_table, print_either, print_json, print_table
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import ChangeView, LimitsView, NamedLimitView
 
 HISTORY_SHOWN = 20
+TENANTS_SHOWN = 10
 TasksArgument = Annotated[
     str,
     typer.Argument(
@@ -59,9 +60,15 @@ limit = typer.Typer(
 
 @limit.command("list")
 @with_client
-def list_limits(client: Client, json_output: JsonOption = False) -> None:
+def list_limits(
+    client: Client,
+    tenant: Annotated[
+        str, typer.Option(metavar="ID", help="Show this tenant's use, instead of that of recently active tenants.")
+    ] = "",
+    json_output: JsonOption = False,
+) -> None:
     """List the active limits, pauses and purges, and recent changes."""
-    view = client.limits()
+    view = client.limits(with_tenants=True, tenant=tenant)
     if json_output:
         print_json(asdict(view))
         return
@@ -91,7 +98,7 @@ def set_limit(
     _warn_if_undeclared(view, subject, "value")
     is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:", "limit:"))
     scope = "" if is_cluster_wide else " on every node"
-    _print_result(view, f"{subject} is set to {number}" + scope, json_output)
+    print_either(json_output, asdict(view), f"{subject} is set to {number}" + scope)
 
 
 @limit.command()
@@ -111,7 +118,7 @@ def clear(
 ) -> None:
     """Clear a limit, returning to the automatic value, the declared one or the node's own setting."""
     view = client.clear_limit(subject, who=who)
-    _print_result(view, f"the limit on {subject} is cleared", json_output)
+    print_either(json_output, asdict(view), f"the limit on {subject} is cleared")
 
 
 @with_client
@@ -135,17 +142,17 @@ def pause(
     _warn_if_undeclared(view, subject, "pause")
     ends_ms = [each.until_ms for each in view.paused if each.subject == subject]
     if duration is not None and not ends_ms:
-        _print_result(view, f"the pause of {subject} has already ended", json_output)
+        print_either(json_output, asdict(view), f"the pause of {subject} has already ended")
         return
     end = local_time(ends_ms[0]) if ends_ms and ends_ms[0] else f"`quorate resume {subject}`"
-    _print_result(view, f"{subject} is paused: its tasks are kept until {end}", json_output)
+    print_either(json_output, asdict(view), f"{subject} is paused: its tasks are kept until {end}")
 
 
 @with_client
 def resume(client: Client, subject: PausedArgument, who: WhoOption = None, json_output: JsonOption = False) -> None:
     """Resume a paused handler, lane, tenant or named limit."""
     view = client.resume(subject, who=who)
-    _print_result(view, f"{subject} is resumed", json_output)
+    print_either(json_output, asdict(view), f"{subject} is resumed")
 
 
 @with_client
@@ -164,7 +171,9 @@ def purge(
         typer.confirm(f"Cancel all tasks of {subject} that have not started?", abort=True)
     count = "" if json_output else _queued_clause(client, subject)
     view = client.purge(subject, who=who)
-    _print_result(view, f"{subject} is purged: all of its tasks that had not started are cancelled{count}", json_output)
+    print_either(
+        json_output, asdict(view), f"{subject} is purged: all of its tasks that had not started are cancelled{count}"
+    )
 
 
 def _queued_clause(client: Client, subject: str) -> str:
@@ -203,17 +212,8 @@ def _warn_if_undeclared(view: LimitsView, subject: str, change: str) -> None:
         echo(f'{name} does not have scope="tenant", so a {change} for one tenant has no effect', err=True)
 
 
-def _print_result(view: LimitsView, message: str, json_output: bool) -> None:
-    if json_output:
-        print_json(asdict(view))
-    else:
-        echo(message)
-
-
 def _table(title: str, changes: Sequence[ChangeView]) -> Table:
-    table = Table(title=title)
-    for column in ("subject", "change", "changed by", "time"):
-        table.add_column(column, no_wrap=True)
+    table = new_table("subject", "change", "changed by", "time", title=title)
     for change in changes:
         description = change.verb if change.value is None else f"{change.verb} to {change.value}"
         description += f" until {local_time(change.until_ms)}" if change.until_ms else ""
@@ -224,7 +224,8 @@ def _table(title: str, changes: Sequence[ChangeView]) -> Table:
 def _named_table(limits: Sequence[NamedLimitView]) -> Table:
     table = Table("subject", "limit", "used", "handlers", title="named limits")
     for each in limits:
-        table.add_row(
-            each.subject, each.description, "" if each.used is None else f"{each.used:,}", ", ".join(each.handlers)
-        )
+        uses = [f"{use.tenant}: {use.used:,} of {use.value:,}" for use in each.tenants[:TENANTS_SHOWN]]
+        used = "\n".join(uses) if each.used is None else f"{each.used:,}"
+        more = f"\nand {len(each.tenants) - TENANTS_SHOWN} more" if len(each.tenants) > TENANTS_SHOWN else ""
+        table.add_row(each.subject, each.description, used + more, ", ".join(each.handlers))
     return table

@@ -1,4 +1,4 @@
-"""The base class that the operator methods of `Client` share: default deadlines and pagination.
+"""The base class that the operator methods of `Client` share.
 
 Operator methods inspect and administer a cluster. Each call is written as steps. The asyncio client runs the same
 steps.
@@ -6,38 +6,29 @@ steps.
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Callable, Iterator
-from typing import TypeVar
+from typing import Any, TypeVar
 
+from quorate.cluster.client.client_state import ClientState
 from quorate.cluster.client.conversation import Steps
-from quorate.cluster.client.operator_conversation import OperatorConversation
 
 Value = TypeVar("Value")
 Page = TypeVar("Page")
-Cursor = TypeVar("Cursor", str, int)
 
 
-class BlockingCalls(ABC):
-    """`Client` provides `_conversation`, which describes each call as steps, and `_run`, which executes them."""
-
-    _conversation: OperatorConversation
-    _timeout_s: float
+class BlockingCalls(ClientState):
+    """`Client` provides `_run`, which executes the steps of a call."""
 
     @abstractmethod
     def _run(self, steps: Steps[Value]) -> Value: ...
 
-    def _or_default(self, timeout_s: float | None) -> float:
-        return self._timeout_s if timeout_s is None else timeout_s
-
     def _pages(
-        self, request_page: Callable[[Cursor], Steps[Page]], first: Cursor, next_cursor: Callable[[Page], Cursor]
+        self, request_page: Callable[[Any], Steps[Page]], cursor: str | int = "", field: str = "cursor"
     ) -> Iterator[Page]:
-        """Yield pages, starting at `first`, until `next_cursor` returns an empty cursor."""
-        cursor = first
+        """Yield pages, starting at `cursor`, until the `field` of a page has no next cursor."""
         while True:
             page = self._run(request_page(cursor))
             yield page
-            cursor = next_cursor(page)
-            if not cursor:
+            if not (cursor := getattr(page, field)):
                 return

@@ -57,7 +57,7 @@ class ControlMethods(BlockingCalls):
         Raises:
             Refused: The rename is invalid.
         """
-        return self._run(self._conversation.rename_handler(old, new, who or caller(), self._timeout_s))
+        return self._run(self._change("RenameHandler", who, old=old, new=new))
 
     def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
         """Remove a rename. Tasks that have already been renamed keep the new name.
@@ -69,7 +69,7 @@ class ControlMethods(BlockingCalls):
         Returns:
             The responding node's `HandlersView`.
         """
-        return self._run(self._conversation.rename_handler(old, "", who or caller(), self._timeout_s))
+        return self._run(self._change("RenameHandler", who, old=old, new=""))
 
     def free_unique(self, value: str, *, who: str | None = None) -> int:
         """End a deduplication window early, so that the next submit with `unique=value` is a new task.
@@ -84,11 +84,20 @@ class ControlMethods(BlockingCalls):
         Raises:
             Refused: That task has not finished. Wait for it or cancel it first.
         """
-        return self._run(self._conversation.free_unique(value, who or caller(), self._timeout_s))
+        return self._run(self._change("FreeUnique", who, value=value))
 
-    def limits(self) -> LimitsView:
-        """Return the limits, pauses and purges in effect, and the recent changes, as a `LimitsView`."""
-        return self._run(self._conversation.ask("Limits", self._timeout_s))
+    def limits(self, *, with_tenants: bool = False, tenant: str = "") -> LimitsView:
+        """Return the limits, pauses and purges in effect, and the recent changes.
+
+        Args:
+            with_tenants: Add the use of per-tenant limits by the tenants of the first waiting and running tasks and of
+                the latest runs, up to 500 tasks each. Tenants that use nothing are left out.
+            tenant: Add this tenant's use of them instead.
+
+        Returns:
+            A `LimitsView`.
+        """
+        return self._run(self._conversation.limits(with_tenants, tenant, self._timeout_s))
 
     def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
         """Set a rate limit, concurrency limit or capacity. It survives restarts until it is cleared.
@@ -114,7 +123,7 @@ class ControlMethods(BlockingCalls):
         Raises:
             Refused: The subject is unknown or the value is out of range.
         """
-        return self._change_limit("set", subject, value, who)
+        return self._run(self._change("ChangeLimit", who, verb="set", subject=subject, value=value))
 
     def clear_limit(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Remove a limit.
@@ -129,7 +138,7 @@ class ControlMethods(BlockingCalls):
         Raises:
             Refused: The subject is invalid.
         """
-        return self._change_limit("clear", subject, None, who)
+        return self._run(self._change("ChangeLimit", who, verb="clear", subject=subject))
 
     def pause(self, subject: str, *, for_s: float | None = None, who: str | None = None) -> LimitsView:
         """Stop starting the tasks of a handler, lane, tenant or named limit.
@@ -164,7 +173,7 @@ class ControlMethods(BlockingCalls):
         Raises:
             Refused: The subject is invalid.
         """
-        return self._change_limit("resume", subject, None, who)
+        return self._run(self._change("ChangeLimit", who, verb="resume", subject=subject))
 
     def purge(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Cancel every task of a handler, lane or tenant that was submitted before this call and has not started.
@@ -179,7 +188,4 @@ class ControlMethods(BlockingCalls):
         Raises:
             Refused: The subject is invalid.
         """
-        return self._change_limit("purge", subject, None, who)
-
-    def _change_limit(self, verb: str, subject: str, value: int | None, who: str | None) -> LimitsView:
-        return self._run(self._conversation.change_limit(verb, subject, value, who or caller(), self._timeout_s))
+        return self._run(self._change("ChangeLimit", who, verb="purge", subject=subject))

@@ -1,7 +1,6 @@
 """The methods of `Client` for inspecting queues and tasks, and for resolving dead tasks and tasks in doubt.
 
-`self._conversation` describes each call as steps, and `self._run` executes them. `self._pages` takes a function that
-requests a page, the first cursor, and a function that returns a page's next cursor.
+`self._conversation` describes each call as steps, and `self._run` executes them.
 """
 
 from __future__ import annotations
@@ -10,6 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from quorate.cluster.client.administration.blocking_calls import BlockingCalls
 from quorate.cluster.client.caller import caller, utc_offset_s
+from quorate.cluster.client.submitting.new_tasks import Arguments
 from quorate.cluster.values.task import OutputView
 from quorate.cluster.values.views import (
     DeadFilter,
@@ -71,11 +71,10 @@ class TaskMethods(BlockingCalls):
             Refused: The state or cursor is invalid.
         """
         return self._pages(
-            lambda position: self._conversation.unfinished(
-                state, handler, tenant, with_arguments, position, limit, self._timeout_s
+            lambda at: self._conversation.unfinished(
+                state, handler, tenant, with_arguments, at, limit, self._timeout_s
             ),
             cursor,
-            lambda page: page.cursor,
         )
 
     def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
@@ -104,6 +103,17 @@ class TaskMethods(BlockingCalls):
         """
         return self._run(self._conversation.run_now(keys, who or caller(), self._timeout_s))
 
+    def find_unique(self, value: str) -> int:
+        """Look a task up by its idempotency key.
+
+        Args:
+            value: The `unique` option of its submit.
+
+        Returns:
+            The task's key, or 0 if the value was never submitted or its deduplication window has ended.
+        """
+        return self._run(self._conversation.ask("FindUnique", self._timeout_s, value=value))
+
     def output(self, key: int) -> OutputView | None:
         """Return the end of a task's printed and logged output.
 
@@ -129,11 +139,8 @@ class TaskMethods(BlockingCalls):
         Raises:
             Refused: The filter or cursor is invalid.
         """
-        wanted = chosen or TaskFilter()
         return self._pages(
-            lambda position: self._conversation.history(wanted, position, limit, self._timeout_s),
-            cursor,
-            lambda page: page.cursor,
+            lambda at: self._conversation.history(chosen or TaskFilter(), at, limit, self._timeout_s), cursor
         )
 
     def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
@@ -164,9 +171,7 @@ class TaskMethods(BlockingCalls):
             Refused: The filter is invalid.
         """
         return self._pages(
-            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest),
-            "",
-            lambda page: page.cursor,
+            lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest)
         )
 
     def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> Iterator[SettledPage]:
@@ -187,11 +192,24 @@ class TaskMethods(BlockingCalls):
             Refused: The verb or filter is invalid.
         """
         author = who or caller()
-        return self._pages(
-            lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s),
-            "",
-            lambda page: page.cursor,
-        )
+        return self._pages(lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s))
+
+    def retry_dead(self, key: int, arguments: Arguments, *, who: str | None = None) -> int:
+        """Retry a dead task with corrected arguments, which are validated like those of a submit.
+
+        Args:
+            key: The dead task's key.
+            arguments: A sequence of positional arguments or a mapping of keyword arguments. They replace all of the
+                old ones, also in the calls of an exactly-once task's check.
+            who: The name to record for the change. The default is `user@host`.
+
+        Returns:
+            The key of the new task.
+
+        Raises:
+            Refused: The arguments do not fit the handler, or the task is not dead or was already retried or discarded.
+        """
+        return self._run(self._conversation.retry_dead(key, arguments, who or caller(), self._timeout_s))
 
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> Iterator[DoubtsPage]:
         """List the tasks in doubt, whose check could not determine whether their effect happened.
@@ -208,7 +226,7 @@ class TaskMethods(BlockingCalls):
                 "Doubts", self._timeout_s, keys=keys, after=after, with_tasks=with_tasks
             ),
             0,
-            lambda page: page.next,
+            "next",
         )
 
     def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:

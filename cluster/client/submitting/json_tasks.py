@@ -7,6 +7,7 @@ A task is an object with `handler`, `args` and the options in `TASK_OPTIONS`, su
 from __future__ import annotations
 
 import json
+from functools import partial
 from typing import Any
 
 from quorate.cluster.client.submitting.new_tasks import new_task
@@ -15,6 +16,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask
 from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.timing import read_moment
+from quorate.executor import PayloadError, decode_arguments
 from quorate.executor.internal_api import DEPTH_MAX
 
 # The names of the options that take text, and of those that take a duration
@@ -32,6 +34,24 @@ def parse_json(text: str | bytes, name: str) -> Any:
         raise Refused(f"{name} is {TOO_DEEP}") from None
     except ValueError as error:
         raise Refused(f"{name} is not valid JSON: {error}") from None
+
+
+def parse_arguments(text: str, name: str = "--args") -> list[object] | dict[str, object]:
+    """Return the arguments in a JSON text. Raises `Refused`, which calls the text by `name`."""
+    value = parse_json(text, name)
+    if not isinstance(value, list | dict):
+        raise Refused(f"{name} is {text[:40]!r}: give a JSON list or an object")
+    return value
+
+
+def call_text(arguments: bytes) -> str:
+    """Format encoded arguments as in a call with JSON values, such as `1, to="a"`."""
+    try:
+        args, kwargs = decode_arguments(arguments)
+    except PayloadError as error:
+        return f"(unreadable: {error})"
+    text = partial(json.dumps, default=str, ensure_ascii=False)
+    return ", ".join([*map(text, args), *(f"{name}={text(value)}" for name, value in kwargs.items())])
 
 
 def task_from_json(record: Any, where: str, if_no_handler: str = 'add a "handler" field') -> NewTask:

@@ -21,6 +21,8 @@ from typing import Any
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr-defined]
 
+from quorate.cluster.clocks import polling
+from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.property_errors import advice_on_quotes, explain_invalid
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -115,7 +117,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
     access = KafkaAccess.of(kafka)
     refusals = Refusals(access)
     try:
-        admin = AdminClient(access.client({"log_level": 0, "error_cb": refusals}))
+        admin = new_admin(access, {"error_cb": refusals})
     except KafkaException as error:
         raise SettingsError(explain_invalid(access, error)) from None
     deadline, round_s = time.monotonic() + timeout_s, ROUND_S
@@ -185,8 +187,7 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
 
 def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]:
     """Return the authorized operations by resource name, omitting resources that Kafka did not report in time."""
-    deadline = time.monotonic() + RIGHTS_WITHIN_S
-    while True:
+    for _ in polling(RIGHTS_WITHIN_S, RETRY_S):
         found: dict[str, set[Any]] = {}
         should_retry = False
         for name, answer in ask().items():
@@ -200,6 +201,6 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
             else:
                 if allowed:  # old brokers report none
                     found[name] = set(allowed)
-        if not should_retry or time.monotonic() >= deadline:
-            return found
-        time.sleep(RETRY_S)
+        if not should_retry:
+            break
+    return found

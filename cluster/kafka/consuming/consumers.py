@@ -7,7 +7,7 @@ from typing import Any
 
 from confluent_kafka import Consumer
 
-from quorate.cluster.kafka.writing.producer import QUIET
+from quorate.cluster.kafka.access.clients import QUIET, new_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 
 PROPERTIES = QUIET | {
@@ -23,4 +23,4 @@ PROPERTIES = QUIET | {
 
 def assigned_consumer(kafka: KafkaAccess | str, group: str, properties: Mapping[str, Any] | None = None) -> Consumer:
     """Return a consumer for use with `assign`, whose offsets belong to `group`. `properties` override the defaults."""
-    return Consumer(KafkaAccess.of(kafka).consumer({**PROPERTIES, "group.id": group, **(properties or {})}))
+    return new_consumer(kafka, group, {**PROPERTIES, **(properties or {})})

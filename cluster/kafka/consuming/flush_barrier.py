@@ -15,12 +15,9 @@ one, so there are few flushes under any load.
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
-
-RECHECK_INTERVAL_S = 0.05  # how often a waiting caller checks whether it has to start another flush
 
 
 class FlushBarrier:
@@ -33,46 +30,27 @@ class FlushBarrier:
 
     def __init__(self, start: Callable[[], Future[None]] | None) -> None:
         self._start = start
-        self._changed = threading.Condition()
+        self._lock = threading.Lock()
         self._started = 0  # the number of the latest flush that was started
         self._succeeded = 0  # the number of the latest flush that succeeded
         self._is_running = False
 
     def ticket(self) -> int:
         """Return a ticket for all tasks that have finished so far, and start its flush unless another is running."""
-        if self._start is None:
-            return 0
-        with self._changed:
-            if self._is_running:
-                return self._started + 1
-        return self._start_flush()
+        return 0 if self._start is None else self._start_flush()
 
     def is_over(self, ticket: int) -> bool:
         """Return whether the ticket's flush has succeeded. If not, start a flush unless one is running."""
-        with self._changed:
-            if ticket <= self._succeeded:
-                return True
-            must_start = not self._is_running
-        if must_start:
-            self._start_flush()
+        if ticket <= self._succeeded:
+            return True
+        self._start_flush()
         return False
-
-    def wait(self, ticket: int, timeout_s: float) -> bool:
-        """Return whether the ticket's flush succeeds within `timeout_s`. A timeout of 0 or less checks once."""
-        deadline = time.monotonic() + timeout_s
-        while not self.is_over(ticket):
-            with self._changed:
-                left_s = deadline - time.monotonic()
-                if left_s <= 0:
-                    return False
-                self._changed.wait_for(lambda: ticket <= self._succeeded, min(left_s, RECHECK_INTERVAL_S))
-        return True
 
     def _start_flush(self) -> int:
         """Start a flush unless one is running, and return the ticket that covers the caller."""
         assert self._start is not None
-        with self._changed:
-            if self._is_running:  # another thread started a flush, possibly too early for this caller
+        with self._lock:
+            if self._is_running:  # it may have started too early for this caller
                 return self._started + 1
             self._started += 1
             self._is_running = True
@@ -81,8 +59,7 @@ class FlushBarrier:
         return number
 
     def _ended(self, number: int, future: Future[None]) -> None:
-        with self._changed:
+        with self._lock:
             self._is_running = False
             if future.exception() is None:
                 self._succeeded = number
-            self._changed.notify_all()

@@ -22,7 +22,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
 from functools import partial
 
@@ -49,7 +49,7 @@ from quorate.cluster.values.log.log_events import LogInbox, Progress, Reread
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import delay_topic, tasks_topic
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import Failed, WatchedThread
 
 CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for a task's key
 SAVE_POLL_S = 0.01  # the keeper's pause while a ledger flush or a commit is outstanding
@@ -93,7 +93,7 @@ class LogScanner:
         flushes: FlushBarrier,
         *,
         producer: TaskProducer,
-        failed: Callable[[BaseException], None],
+        failed: Failed,
         kept_s: float = KEPT_S,
         monitor: SharedConsumer | None = None,
         watch: TopicWatch | None = None,

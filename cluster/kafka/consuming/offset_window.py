@@ -27,16 +27,6 @@ class OffsetWindow:
         """Return the number of records from the low watermark to the last delivered one, completed or not."""
         return len(self._order)
 
-    @property
-    def position(self) -> int:
-        """The lowest offset that may be delivered next."""
-        return self._position or 0
-
-    @property
-    def open_records(self) -> int:
-        """The number of records that were delivered but not completed."""
-        return len(self._order) - len(self._done)
-
     def deliver(self, offsets: Sequence[int]) -> None:
         """Add delivered offsets. Raises `ValueError`, and adds none, unless each is higher than all before it."""
         position = self._position
@@ -60,9 +50,6 @@ class OffsetWindow:
             done.discard(order.popleft())
 
     def to_commit(self) -> int | None:
-        """Return the offset to commit, or None if it has not changed since `mark_committed`."""
+        """Return the offset to commit, or None if it equals `committed`, which the caller sets."""
         watermark = self._order[0] if self._order else self._position
         return None if watermark is None or watermark == self.committed else watermark
-
-    def mark_committed(self, offset: int) -> None:
-        self.committed = offset

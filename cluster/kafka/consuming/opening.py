@@ -26,6 +26,7 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaError, 
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.rereading import RangeReader
+from quorate.cluster.kafka.queries.group_offsets import raise_partition_errors
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, find_checkpoint, parse_pointer
@@ -181,7 +182,5 @@ def _committed(consumer: Consumer, topic: str, numbers: Sequence[int]) -> dict[i
 
 
 def _by_number(parts: Sequence[TopicPartition]) -> dict[int, TopicPartition]:
-    for part in parts:
-        if part.error is not None:
-            raise KafkaException(part.error)
+    raise_partition_errors(parts)
     return {part.partition: part for part in parts}

@@ -14,18 +14,19 @@ import logging
 import queue
 import time
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from typing import cast
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
+from quorate.cluster.kafka.access.clients import next_messages
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.log_record import group_records
 from quorate.cluster.values.log.log_events import Fetched, LogInbox, Reread
 from quorate.cluster.values.log.records import PartitionId
-from quorate.cluster.watched_thread import OnDemandThread
+from quorate.cluster.watched_thread import Failed, OnDemandThread
 
 RANGE_PROPERTIES = {
     "fetch.wait.max.ms": 5,  # short, because a new range cannot be fetched until the previous fetch has returned
@@ -39,7 +40,6 @@ RANGE_PROPERTIES = {
 PATIENT_PROPERTIES = {"fetch.wait.max.ms": 500}
 PATIENT_S = 60.0
 PROBE_TIMEOUT_S = 0.25
-BATCH_RECORDS = 2_000
 REQUESTS_MAX = 10_000  # further requests fail immediately
 ANSWER_WITHIN_S = 3.0
 UNASSIGN_AFTER_S = 0.5
@@ -53,12 +53,6 @@ def columns_of(records: Sequence[Message]) -> tuple[list[int], list[bytes], list
     offsets = cast("list[int]", list(map(Message.offset, records)))
     keys, values = map(Message.key, records), map(Message.value, records)
     return offsets, [key or b"" for key in keys], [value or b"" for value in values]
-
-
-def next_messages(consumer: Consumer, timeout_s: float) -> list[Message]:
-    """Wait for one message, and return it together with those that have already arrived."""
-    first = consumer.poll(timeout_s)  # `consume` with a timeout would wait for a full batch
-    return [] if first is None else [first, *consumer.consume(BATCH_RECORDS - 1, 0)]
 
 
 class RangeReader:
@@ -138,12 +132,7 @@ class Rereader:
     """
 
     def __init__(
-        self,
-        kafka: KafkaAccess,
-        group: str,
-        inbox: LogInbox,
-        failed: Callable[[BaseException], None],
-        problems: KafkaProblems,
+        self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Failed, problems: KafkaProblems
     ) -> None:
         self._kafka, self._group, self._inbox, self._problems = kafka, group, inbox, problems
         self._requests: queue.SimpleQueue[tuple[Reread, float] | None] = queue.SimpleQueue()

@@ -22,9 +22,9 @@ from collections.abc import Iterable, Sequence
 from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.writing.producer import record_position
+from quorate.cluster.values.log.records import PartitionId
 
 REQUEST_TIMEOUT_S = 2.0  # timeout of the request for the committed offsets
-PartitionRef = tuple[str, int]  # topic, partition
 
 _log = logging.getLogger(__name__)
 
@@ -38,7 +38,7 @@ class ResumeCheck:
 
     def __init__(self, consumer: Consumer) -> None:
         self._consumer = consumer
-        self.unchecked: set[PartitionRef] = set()
+        self.unchecked: set[PartitionId] = set()
 
     def assigned(self, parts: Iterable[TopicPartition]) -> None:
         self.unchecked |= {(part.topic, part.partition) for part in parts}
@@ -53,38 +53,36 @@ class ResumeCheck:
         """
         if not self.unchecked:
             return messages
-        firsts: dict[PartitionRef, Message] = {}
+        firsts: dict[PartitionId, Message] = {}
         for message in messages:
-            partition_ref = record_position(message)[:2]  # without the offset
-            if partition_ref in self.unchecked:
-                firsts.setdefault(partition_ref, message)
+            partition = record_position(message)[:2]  # without the offset
+            if partition in self.unchecked:
+                firsts.setdefault(partition, message)
         if not firsts:
             return messages
         rewound = self._rewind(firsts)
         return [message for message in messages if record_position(message)[:2] not in rewound]
 
-    def _rewind(self, firsts: dict[PartitionRef, Message]) -> set[PartitionRef]:
+    def _rewind(self, firsts: dict[PartitionId, Message]) -> set[PartitionId]:
         """Seek where needed, given the first record read from each new partition. Return the rewound partitions."""
-        rewound: set[PartitionRef] = set()
+        rewound: set[PartitionId] = set()
         try:
             committed = self._consumer.committed(
-                [TopicPartition(*partition_ref) for partition_ref in firsts], timeout=REQUEST_TIMEOUT_S
+                [TopicPartition(*partition) for partition in firsts], timeout=REQUEST_TIMEOUT_S
             )
         except KafkaException as error:
             # The partitions stay unchecked. Seek back to their first records, so that the next read repeats the check.
             _log.warning("committed_places_unknown why=%s", error)
             return {
-                partition_ref
-                for partition_ref, first in firsts.items()
-                if self._seek(TopicPartition(*record_position(first)))
+                partition for partition, first in firsts.items() if self._seek(TopicPartition(*record_position(first)))
             }
         for part in committed:
-            partition_ref = part.topic, part.partition
-            self.unchecked.discard(partition_ref)
-            committed_epoch, first_epoch = part.leader_epoch, firsts[partition_ref].leader_epoch()
+            partition = part.topic, part.partition
+            self.unchecked.discard(partition)
+            committed_epoch, first_epoch = part.leader_epoch, firsts[partition].leader_epoch()
             is_epoch_known = part.offset > 0 and committed_epoch is not None and committed_epoch >= 0
             if is_epoch_known and first_epoch != committed_epoch and self._seek(part):
-                rewound.add(partition_ref)
+                rewound.add(partition)
         return rewound
 
     def _seek(self, part: TopicPartition) -> bool:

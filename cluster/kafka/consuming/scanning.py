@@ -23,11 +23,12 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 
+from quorate.cluster.kafka.access.clients import next_messages
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.opening import epoch_of
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
-from quorate.cluster.kafka.consuming.rereading import columns_of, next_messages
+from quorate.cluster.kafka.consuming.rereading import columns_of
 from quorate.cluster.values.formats.log_record import checkpoint_bytes, group_records
 from quorate.cluster.values.log.log_events import LogInbox, Scanned
 from quorate.cluster.values.log.records import PartitionId

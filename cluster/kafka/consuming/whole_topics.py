@@ -11,18 +11,24 @@ from contextlib import suppress
 from itertools import groupby
 from typing import NamedTuple
 
-from confluent_kafka import Consumer, KafkaException, Message
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, TopicPartition
 
+from quorate.cluster.kafka.access.clients import QUIET, new_consumer, next_messages
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
-from quorate.cluster.kafka.queries.span_reader import SpanReading, partition_of_message, span_consumer
-from quorate.cluster.kafka.writing.producer import whole_topics_consumer
+from quorate.cluster.kafka.queries.lag import partitions_in
+from quorate.cluster.kafka.queries.span_reader import SpanReading, partition_of_message, rows_of, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import reading_group
 
 POLL_S = 0.2
 BACKLOG_POLL_S = 0.01
-BATCH_RECORDS = 2_000
+PROPERTIES = QUIET | {
+    "auto.offset.reset": "earliest",  # if records were deleted in the meantime
+    "fetch.queue.backoff.ms": 10,  # by default, fetching pauses for a second whenever the local queue is full
+    "reconnect.backoff.max.ms": 1_000,
+}
 
 Row = tuple[int, int, bytes, bytes]  # a record's offset, timestamp, key and value
 
@@ -58,15 +64,15 @@ class WholeTopics:
 
     def poll(self) -> Iterator[Rows]:
         """Yield the new records, and then a part of the backlog."""
-        if (first := self._consumer.poll(0 if self._backlog else POLL_S)) is not None:
-            records = self._errors.records([first, *self._consumer.consume(BATCH_RECORDS, 0)])
+        if arrived := next_messages(self._consumer, 0 if self._backlog else POLL_S):
+            records = self._errors.records(arrived)
             for partition, batch in groupby(records, partition_of_message):
-                rows = _rows(list(batch))
+                rows = rows_of(list(batch))
                 yield Rows(partition, rows, rows[-1][0] + 1, is_backlog=False)
         if self._backlog is not None:
             consumer, reading = self._backlog
             for partition, messages, span in reading.poll(BACKLOG_POLL_S):
-                yield Rows(partition, _rows(messages), span.stop, is_backlog=True)
+                yield Rows(partition, rows_of(messages), span.stop, is_backlog=True)
             if not reading.remaining:
                 self._backlog = None
                 consumer.close()
@@ -77,5 +83,22 @@ class WholeTopics:
             self._backlog[0].close()
 
 
-def _rows(messages: Sequence[Message]) -> list[Row]:
-    return [(one.offset() or 0, one.timestamp()[1], one.key() or b"", one.value() or b"") for one in messages]
+def whole_topics_consumer(
+    kafka: KafkaAccess | str,
+    topics: Sequence[str],
+    *,
+    timeout_s: float,
+    starts: Mapping[PartitionId, int] | None = None,
+) -> Consumer:
+    """Return a consumer that is assigned all partitions of `topics`. Raises `Unavailable`.
+
+    It reads each partition from its offset in `starts`, or else from its beginning.
+    """
+    consumer = new_consumer(kafka, reading_group(topics[0]), PROPERTIES)
+    try:
+        partitions = partitions_in(consumer, topics, timeout_s)
+    except KafkaException as error:
+        consumer.close()
+        raise Unavailable(f"no Kafka broker answers at {kafka} within {timeout_s:g} s") from error
+    consumer.assign([TopicPartition(*each, (starts or {}).get(each, OFFSET_BEGINNING)) for each in partitions])
+    return consumer

@@ -7,11 +7,9 @@ from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing
 from itertools import pairwise
 
-from confluent_kafka import KafkaException
-
+from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import reading_group
 
@@ -29,17 +27,14 @@ def read_chosen(
     if not unread:
         return
     topic, _ = next(iter(unread))
-    try:
-        with closing(span_consumer(kafka, group=reading_group(topic))) as consumer:
-            consumer.list_topics(timeout=timeout_s)  # otherwise the first read starts a second later
-            while spans := {partition: _next_span(left) for partition, left in unread.items() if left}:
-                for partition, messages, span in read_spans(consumer, spans, silence_s=timeout_s):
-                    found = {one.offset(): (one.key() or b"", one.value() or b"") for one in messages}
-                    while unread[partition] and unread[partition][0] < span.stop:
-                        offset = unread[partition].popleft()
-                        yield partition, offset, *found.get(offset, (b"", b""))
-    except KafkaException as error:
-        raise Unavailable(f"the tasks cannot be read from Kafka: {error.args[0].str()}") from error
+    with reading("the tasks in Kafka"), closing(span_consumer(kafka, group=reading_group(topic))) as consumer:
+        consumer.list_topics(timeout=timeout_s)  # otherwise the first read starts a second later
+        while spans := {partition: _next_span(left) for partition, left in unread.items() if left}:
+            for partition, messages, span in read_spans(consumer, spans, silence_s=timeout_s):
+                found = {one.offset(): (one.key() or b"", one.value() or b"") for one in messages}
+                while unread[partition] and unread[partition][0] < span.stop:
+                    offset = unread[partition].popleft()
+                    yield partition, offset, *found.get(offset, (b"", b""))
 
 
 def _next_span(offsets: deque[int]) -> Span:

@@ -18,11 +18,13 @@ from functools import partial
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaException, TopicPartition
 
+from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.group_offsets import PartitionRef, committed_offsets, offsets_client
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client, raise_partition_errors
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import reading_group
 
 PARTITIONS_EVERY_S = 60.0  # how often the list of partitions is refreshed, to find new partitions and topics
@@ -46,12 +48,12 @@ class LagReader:
         self, kafka: KafkaAccess | str, group: str, topics: Sequence[str], monitor: SharedConsumer | None = None
     ) -> None:
         self._topics, self._monitor = topics, monitor
-        self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), group))
-        self._partitions: list[PartitionRef] = []
+        self._client = SharedConsumer(partial(offsets_client, kafka, group))
+        self._partitions: list[PartitionId] = []
         self._refresh_partitions_at = 0.0
-        self.committed: dict[PartitionRef, int] = {}
-        self.ends: dict[PartitionRef, int] = {}
-        self.open: dict[PartitionRef, int] = {}
+        self.committed: dict[PartitionId, int] = {}
+        self.ends: dict[PartitionId, int] = {}
+        self.open: dict[PartitionId, int] = {}
 
     def close(self) -> None:
         self._client.close()
@@ -110,9 +112,9 @@ class TopicEnds:
     def __init__(self, kafka: KafkaAccess | str, topics: Sequence[str]) -> None:
         self._topics = topics
         # A consumer needs a group name, although this one never joins the group or reads its offsets.
-        self._client = SharedConsumer(partial(offsets_client, KafkaAccess.of(kafka), reading_group(topics[0])))
+        self._client = SharedConsumer(partial(offsets_client, kafka, reading_group(topics[0])))
         self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
-        self._partitions: list[PartitionRef] = []
+        self._partitions: list[PartitionId] = []
         self._refresh_partitions_at = 0.0
 
     def renew(self) -> None:
@@ -120,38 +122,35 @@ class TopicEnds:
         self._client.renew()
         self._refresh_partitions_at = 0.0
 
-    def read(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:
+    def read(self, timeout_s: float = 2.0) -> dict[PartitionId, int]:
         """Return the end offset of each partition. Raises `Unavailable`."""
         return self._read(OFFSET_END, timeout_s)
 
-    def begins(self, timeout_s: float = 2.0) -> dict[PartitionRef, int]:
+    def begins(self, timeout_s: float = 2.0) -> dict[PartitionId, int]:
         """Return the first retained offset of each partition. Raises `Unavailable`."""
         return self._read(OFFSET_BEGINNING, timeout_s)
 
-    def _read(self, which: int, timeout_s: float) -> dict[PartitionRef, int]:
-        try:
-            with self._client.use(timeout_s) as client:
-                now = time.monotonic()
-                if now >= self._refresh_partitions_at:
-                    partitions = partitions_in(client, self._topics, timeout_s)
-                    if missing := set(self._topics) - {topic for topic, _ in partitions}:
-                        # Another node may have just created the topic. Leaving it out would report it as empty.
-                        raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
-                    self._partitions, self._refresh_partitions_at = partitions, now + PARTITIONS_EVERY_S
-                return offsets_at(client, self._partitions, which, timeout_s)
-        except KafkaException as error:
-            raise Unavailable(f"the topic offsets cannot be read from Kafka: {error}") from error
+    def _read(self, which: int, timeout_s: float) -> dict[PartitionId, int]:
+        with reading("the topic offsets in Kafka"), self._client.use(timeout_s) as client:
+            now = time.monotonic()
+            if now >= self._refresh_partitions_at:
+                partitions = partitions_in(client, self._topics, timeout_s)
+                if missing := set(self._topics) - {topic for topic, _ in partitions}:
+                    # Another node may have just created the topic. Leaving it out would report it as empty.
+                    raise Unavailable(f"Kafka has no partition metadata for {min(missing)} yet")
+                self._partitions, self._refresh_partitions_at = partitions, now + PARTITIONS_EVERY_S
+            return offsets_at(client, self._partitions, which, timeout_s)
 
 
-def partitions_in(consumer: Consumer, topics: Iterable[str], timeout_s: float) -> list[PartitionRef]:
+def partitions_in(consumer: Consumer, topics: Iterable[str], timeout_s: float) -> list[PartitionId]:
     """Return the partitions of those topics that exist. Raises `KafkaException`."""
     found = consumer.list_topics(timeout=timeout_s).topics
     return [(topic, partition) for topic in topics if topic in found for partition in found[topic].partitions]
 
 
 def offsets_at(
-    consumer: Consumer, partitions: Sequence[PartitionRef], which: int, timeout_s: float
-) -> dict[PartitionRef, int]:
+    consumer: Consumer, partitions: Sequence[PartitionId], which: int, timeout_s: float
+) -> dict[PartitionId, int]:
     """Return the `OFFSET_END` or `OFFSET_BEGINNING` offset of each partition.
 
     `offsets_for_times` accepts both constants in place of a timestamp. All partitions share one request, because on a
@@ -162,15 +161,13 @@ def offsets_at(
     if not partitions:
         return {}
 
-    def ask(left_s: float) -> dict[PartitionRef, int]:
+    def ask(left_s: float) -> dict[PartitionId, int]:
         parts = consumer.offsets_for_times(
             [TopicPartition(*partition, which) for partition in partitions], timeout=left_s
         )
-        for part in parts:
-            if part.error is not None:
-                raise KafkaException(part.error)
-            if part.offset < 0:
-                raise Unavailable(f"Kafka returned no offset for {part.topic}")
+        raise_partition_errors(parts)
+        if unknown := [part.topic for part in parts if part.offset < 0]:
+            raise Unavailable(f"Kafka returned no offset for {unknown[0]}")
         return {(part.topic, part.partition): part.offset for part in parts}
 
     return retry_on_stale_metadata(ask, timeout_s)

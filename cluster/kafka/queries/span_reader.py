@@ -8,23 +8,24 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from itertools import groupby
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, TopicPartition
 
+from quorate.cluster.kafka.access.clients import BATCH_RECORDS, new_consumer, next_messages, reading
 from quorate.cluster.kafka.access.kafka_retry import watermarks_of
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
+from quorate.cluster.kafka.queries.lag import partitions_in
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import is_results_topic, reading_group
 
-BATCH_RECORDS_MAX = 2_000
 POLL_S = 0.1
 
-Batch = tuple[PartitionId, Sequence[Message], Span]  # the span is the one that the messages cover
+SpanRecords = tuple[PartitionId, Sequence[Message], Span]  # the span is the one that the messages cover
 
 
 def span_consumer(kafka: KafkaAccess | str, *, group: str, saves_memory: bool = False) -> Consumer:
@@ -33,19 +34,16 @@ def span_consumer(kafka: KafkaAccess | str, *, group: str, saves_memory: bool = 
     `saves_memory` is for a consumer that stays open. It needs more requests, but about 25 MB less for small records.
     """
     settings = {
-        "group.id": group,
-        "enable.auto.commit": False,
         "enable.partition.eof": True,
         "auto.offset.reset": "earliest",  # if records were deleted in the meantime
         "fetch.wait.max.ms": 10,  # short, because the next partition is not fetched until this fetch has returned
         "fetch.queue.backoff.ms": 10,
         "reconnect.backoff.ms": 20,  # a new consumer waits half of this before it connects to the brokers that it finds
         "queued.max.messages.kbytes": 4_096,
-        "log_level": 0,
     }
     if saves_memory:
-        settings |= {"max.partition.fetch.bytes": 65_536, "queued.min.messages": 2 * BATCH_RECORDS_MAX}
-    return Consumer(KafkaAccess.of(kafka).consumer(settings))
+        settings |= {"max.partition.fetch.bytes": 65_536, "queued.min.messages": 2 * BATCH_RECORDS}
+    return new_consumer(kafka, group, settings)
 
 
 class SpanReading:
@@ -56,11 +54,9 @@ class SpanReading:
         self.remaining = {partition: span for partition, span in spans.items() if span.first < span.stop}
         consumer.assign([TopicPartition(*partition, span.first) for partition, span in self.remaining.items()])
 
-    def poll(self, timeout_s: float) -> Iterator[Batch]:
+    def poll(self, timeout_s: float) -> Iterator[SpanRecords]:
         """Yield the batches that have arrived, in offset order within each partition."""
-        first = self._consumer.poll(timeout_s)  # `consume` would wait for a full batch
-        messages = [] if first is None else [first, *self._consumer.consume(BATCH_RECORDS_MAX - 1, 0)]
-        for partition, batch in groupby(messages, partition_of_message):
+        for partition, batch in groupby(next_messages(self._consumer, timeout_s), partition_of_message):
             if (span := self.remaining.get(partition)) is None:
                 continue
             inside, stop = _within(batch, span)
@@ -72,14 +68,14 @@ class SpanReading:
                 self._consumer.incremental_unassign([TopicPartition(*partition)])
 
 
-def read_spans(consumer: Consumer, spans: Mapping[PartitionId, Span], *, silence_s: float) -> Iterator[Batch]:
+def read_spans(consumer: Consumer, spans: Mapping[PartitionId, Span], *, silence_s: float) -> Iterator[SpanRecords]:
     """Yield all batches of these spans. Raises `Unavailable` if Kafka returns nothing for `silence_s`."""
     if all(span.first >= span.stop for span in spans.values()):
         return
-    reading, received_at = SpanReading(consumer, spans), time.monotonic()
+    read, received_at = SpanReading(consumer, spans), time.monotonic()
     try:
-        while remaining := reading.remaining:
-            for batch in reading.poll(POLL_S):
+        while remaining := read.remaining:
+            for batch in read.poll(POLL_S):
                 received_at = time.monotonic()
                 yield batch
             if remaining and time.monotonic() - received_at > silence_s:
@@ -95,14 +91,11 @@ def read_whole_spans(
 ) -> dict[int, list[Message]]:
     """Return the records of short spans, by partition, using a `span_consumer`. Raises `Unavailable`."""
     found: dict[int, list[Message]] = {number: [] for number in spans}
-    try:
-        with shared.use(timeout_s) as consumer:
-            consumer.list_topics(topic, timeout=timeout_s)  # otherwise a consumer's first read starts a second later
-            wanted = {(topic, number): span for number, span in spans.items()}
-            for (_, number), messages, _ in read_spans(consumer, wanted, silence_s=timeout_s):
-                found[number] += messages
-    except KafkaException as error:
-        raise Unavailable(f"topic {topic} cannot be read: {error.args[0].str()}") from error
+    with reading(f"topic {topic}"), shared.use(timeout_s) as consumer:
+        consumer.list_topics(topic, timeout=timeout_s)  # otherwise a consumer's first read starts a second later
+        wanted = {(topic, number): span for number, span in spans.items()}
+        for (_, number), messages, _ in read_spans(consumer, wanted, silence_s=timeout_s):
+            found[number] += messages
     return found
 
 
@@ -141,21 +134,9 @@ def _whole_topics(
     kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float
 ) -> Iterator[tuple[Consumer, dict[PartitionId, Span]]]:
     """Yield a consumer, and the span of all stored records of each partition of the `topics` that exist."""
-    consumer = span_consumer(kafka, group=reading_group(topics[0]))
-    try:
-        found = consumer.list_topics(timeout=timeout_s).topics
-        partitions = [(topic, number) for topic in topics if topic in found for number in found[topic].partitions]
-        yield (
-            consumer,
-            {
-                partition: Span(*watermarks_of(consumer, TopicPartition(*partition), timeout_s))
-                for partition in partitions
-            },
-        )
-    except KafkaException as error:
-        raise Unavailable(f"the topics cannot be read: {error.args[0].str()}") from error
-    finally:
-        consumer.close()
+    with closing(span_consumer(kafka, group=reading_group(topics[0]))) as consumer, reading("the topics"):
+        partitions = partitions_in(consumer, topics, timeout_s)
+        yield consumer, {each: Span(*watermarks_of(consumer, TopicPartition(*each), timeout_s)) for each in partitions}
 
 
 def _within(messages: Iterable[Message], span: Span) -> tuple[list[Message], int]:
@@ -177,3 +158,8 @@ def _within(messages: Iterable[Message], span: Span) -> tuple[list[Message], int
 
 def partition_of_message(message: Message) -> PartitionId:
     return message.topic() or "", message.partition() or 0
+
+
+def rows_of(messages: Iterable[Message]) -> list[tuple[int, int, bytes, bytes]]:
+    """Return the offset, timestamp, key and value of each record."""
+    return [(one.offset() or 0, one.timestamp()[1], one.key() or b"", one.value() or b"") for one in messages]

@@ -7,13 +7,12 @@ call started. No state is kept between calls, so any node can continue from anot
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from types import TracebackType
 from typing import Self
 
 from confluent_kafka import KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.kafka_retry import watermarks_of
-from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.kafka.queries.span_reader import read_spans, rows_of, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import Span, StoredRecord, parse_place
@@ -48,9 +47,7 @@ class TopicSlice:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, *_: object) -> None:
         self._consumer.close()
 
     @property
@@ -99,11 +96,4 @@ class TopicSlice:
 
     def _read(self, partition: int, span: Span) -> Iterator[StoredRecord]:
         for _, messages, _ in read_spans(self._consumer, {(self._topic, partition): span}, silence_s=self._timeout_s):
-            for message in messages:
-                yield StoredRecord(
-                    partition,
-                    message.offset() or 0,
-                    message.timestamp()[1],
-                    message.key() or b"",
-                    message.value() or b"",
-                )
+            yield from (StoredRecord(partition, *row) for row in rows_of(messages))

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from confluent_kafka import KafkaException
 from pyroaring import BitMap64
 
+from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import delay_topics, tasks_topic
@@ -15,10 +15,8 @@ def uncommitted_keys(kafka: str, prefix: str, timeout_s: float) -> BitMap64:
     with OpenRecords.of_cluster(kafka, prefix, timeout_s, delayed=True) as records:
         if unknown := {tasks_topic(prefix), *delay_topics(prefix)} - {topic for topic, _ in records.spans}:
             raise Unavailable(f"Kafka has no partition metadata for {min(unknown)}")
-        try:
+        with reading("the topics"):
             keys = BitMap64(int.from_bytes((key or b"")[:8], "big") for batch in records.read() for key, _ in batch)
-        except KafkaException as error:
-            raise Unavailable(f"the topics cannot be read: {error}") from error
         if records.records_read != records.total:
             raise Unavailable("records were deleted while they were being read: try again")
         return keys

@@ -17,19 +17,18 @@ import logging
 import secrets
 import time
 import zlib
-from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
+from quorate.cluster.kafka.access.clients import new_consumer, reading
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.group_offsets import committed_offsets
+from quorate.cluster.kafka.queries.group_offsets import committed_offsets, raise_partition_errors
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import owner_topic, tasks_topic
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import Failed, WatchedThread
 
 PARTITION = 0  # the owner topic has only one
 BEAT_EVERY_S = 1.0
@@ -49,26 +48,17 @@ class Heartbeat:
     """
 
     def __init__(
-        self,
-        kafka: KafkaAccess | str,
-        prefix: str,
-        node: str,
-        failed: Callable[[BaseException], None],
-        problems: KafkaProblems | None = None,
+        self, kafka: KafkaAccess | str, prefix: str, node: str, failed: Failed, problems: KafkaProblems | None = None
     ) -> None:
         self._problems = problems or KafkaProblems(kafka)
         self._group, self._id = owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
         self.client = SharedConsumer(partial(_client, kafka, self._group))
         self._first_seen: dict[str, float] = {}  # when each of the other nodes' entries was first read
-        self._thread = WatchedThread("heartbeat", self._run, failed)
-        self.start = self._thread.start
+        self._thread = WatchedThread("heartbeat", self._run, failed, stop_s=REQUEST_TIMEOUT_S)
+        self.start, self.stop = self._thread.start, self._thread.stop
         # The topic whose offset is committed. If ACLs forbid the owner topic, the caller sets this to the task topic.
         self.topic = self._group
         self.offset = 0  # the caller sets this to the end of the owner topic, so that monitoring shows no lag
-
-    def stop(self) -> None:
-        """Remove this node's entry, so that a takeover need not wait. It gives up soon if Kafka is unreachable."""
-        self._thread.stop(REQUEST_TIMEOUT_S)
 
     def _run(self) -> None:
         with closing(self.client):
@@ -97,9 +87,7 @@ class Heartbeat:
         others = [entry for entry, seen in self._first_seen.items() if now - seen < SILENCE_S]
         metadata = " ".join([*own, *others][:ENTRIES_MAX])
         commit = TopicPartition(self.topic, PARTITION, max(offset, self.offset), metadata)
-        for part in client.commit(offsets=[commit], asynchronous=False):
-            if part.error is not None:
-                raise KafkaException(part.error)
+        raise_partition_errors(client.commit(offsets=[commit], asynchronous=False))
 
 
 def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> bool:
@@ -113,40 +101,32 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
     """
     topic = owner_topic(prefix)
     topics = [topic, tasks_topic(prefix)]  # a node that may not use the owner topic commits to the task topic
-    with closing(_client(kafka, topic)) as client:
-        try:
-            _, entries = _read(client, topics, within_s)
-            started_at = changed_at = read_at = time.monotonic()
-            while entries and read_at - changed_at < SILENCE_S:
-                has_changed = changed_at > started_at
-                if has_changed and read_at - started_at >= within_s:
-                    return True
-                time.sleep(POLL_S)
-                before, read_at = entries, time.monotonic()
-                _, entries = _read(client, topics, REQUEST_TIMEOUT_S)
-                if entries != before:
-                    changed_at = time.monotonic()
-        except KafkaException as error:
-            raise Unavailable(f"the heartbeats in group {topic} cannot be read: {error.args[0].str()}") from error
+    with closing(_client(kafka, topic)) as client, reading(f"the heartbeats in group {topic}"):
+        _, entries = _read(client, topics, within_s)
+        started_at = changed_at = read_at = time.monotonic()
+        while entries and read_at - changed_at < SILENCE_S:
+            has_changed = changed_at > started_at
+            if has_changed and read_at - started_at >= within_s:
+                return True
+            time.sleep(POLL_S)
+            before, read_at = entries, time.monotonic()
+            _, entries = _read(client, topics, REQUEST_TIMEOUT_S)
+            if entries != before:
+                changed_at = time.monotonic()
     return False
 
 
 def _client(kafka: KafkaAccess | str, group: str) -> Consumer:
     own = {
-        "group.id": group,
-        "enable.auto.commit": False,
         "session.timeout.ms": int(SILENCE_S * 1000),  # bounds how long a commit waits for a coordinator
         "reconnect.backoff.max.ms": 1000,  # heartbeats must resume soon after a Kafka outage
-        "log_level": 0,
     }
-    return Consumer(KafkaAccess.of(kafka).consumer(own))
+    return new_consumer(kafka, group, own)
 
 
 def _read(client: Consumer, topics: list[str], timeout_s: float) -> tuple[int, list[str]]:
     """Return the offset of the first topic, and the entries of all."""
     client.poll(0)  # discards the connection errors that would otherwise pile up
     found = committed_offsets(client, [TopicPartition(topic, PARTITION) for topic in topics], timeout_s)
-    for part in found:
-        if part.error is not None:
-            raise KafkaException(part.error)
+    raise_partition_errors(found)
     return found[0].offset, sorted(entry for part in found for entry in (part.metadata or "").split())

@@ -19,7 +19,9 @@ from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
+from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.access.access_check import LOG_INTERVAL_S, connect
+from quorate.cluster.kafka.access.clients import new_admin, reading
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, TIMESTAMP_TYPE, is_optional, wanted_settings
@@ -174,17 +176,13 @@ def repair_topics(
 
 def _await_topics(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> dict[str, Any]:
     """Return the metadata of all topics, once it includes `topics`. Raises `Unavailable`."""
-    admin, deadline = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0})), time.monotonic() + timeout_s
-    while True:
-        try:
+    admin = new_admin(kafka)
+    for _ in polling(timeout_s, METADATA_POLL_S):
+        with reading("the topic metadata in Kafka"):
             found = {name: one for name, one in admin.list_topics(timeout=timeout_s).topics.items() if one.partitions}
-        except KafkaException as error:
-            raise Unavailable(f"the topic metadata cannot be read from Kafka: {error}") from error
         if not (missing := [topic for topic in topics if topic not in found]):
             return found
-        if time.monotonic() >= deadline:
-            raise Unavailable(f"Kafka does not list topic {missing[0]}")
-        time.sleep(METADATA_POLL_S)
+    raise Unavailable(f"Kafka does not list topic {missing[0]}")
 
 
 def replication_factor_of(found: Any) -> int:
@@ -221,31 +219,9 @@ def set_size_limit(
     """
     # Kafka deletes only whole segments, so one segment is subtracted from the limit.
     segment_bytes = max(SEGMENT_BYTES_MIN, size_bytes // SEGMENTS_PER_TOPIC)
-    wanted = {
-        topic: {
-            "retention.ms": str(int(kept_s * 1000)),
-            "retention.bytes": str(max(0, size_bytes - segment_bytes)),
-            "segment.bytes": str(segment_bytes),
-        }
-    }
-    log_unapplied(kafka, apply_settings(kafka, wanted, timeout_s=timeout_s))
-
-
-def delete_below(kafka: KafkaAccess | str, offsets: Mapping[tuple[str, int], int], *, timeout_s: float = 8.0) -> None:
-    """Delete the records of each (topic, partition) below its offset, and wait for the result. Raises `Unavailable`."""
-    deleter = RecordDeleter(kafka)
-    deadline = time.monotonic() + timeout_s
-    while not deleter.knows_leaders(offsets, deadline - time.monotonic()):
-        if time.monotonic() + METADATA_POLL_S > deadline:
-            raise Unavailable("records were not deleted: their partitions have no leader in Kafka")
-        time.sleep(METADATA_POLL_S)
-    for part, future in deleter.start(offsets, deadline - time.monotonic()).items():
-        try:
-            future.result(max(0.0, deadline - time.monotonic()))
-        except (KafkaException, TimeoutError) as error:
-            raise Unavailable(
-                f"records of {part.topic} below offset {part.offset} were not deleted: {error}"
-            ) from error
+    retention = {"retention.ms": str(int(kept_s * 1000)), "retention.bytes": str(max(0, size_bytes - segment_bytes))}
+    wanted = retention | {"segment.bytes": str(segment_bytes)}
+    log_unapplied(kafka, apply_settings(kafka, {topic: wanted}, timeout_s=timeout_s))
 
 
 class RecordDeleter:
@@ -305,7 +281,7 @@ class RecordDeleter:
 
     def _client(self) -> AdminClient:
         if self._admin is None:
-            self._admin = AdminClient(self._kafka.client({"log_level": 0}))
+            self._admin = new_admin(self._kafka)
         self._used_at = time.monotonic()
         return self._admin
 

@@ -11,6 +11,8 @@ import time
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
+from quorate.cluster.clocks import polling
+from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, has_heartbeat
@@ -47,12 +49,8 @@ class TopicOwner:
         deadline = time.monotonic() + within_s
         if has_heartbeat(self._kafka, self._prefix, within_s):
             return True
-        admin = AdminClient(KafkaAccess.of(self._kafka).client({"log_level": 0}))
-        while self._has_group_members(admin):
-            if time.monotonic() >= deadline:
-                return True
-            time.sleep(EMPTY_EVERY_S)
-        return False
+        admin = new_admin(self._kafka)
+        return all(self._has_group_members(admin) for _ in polling(deadline - time.monotonic(), EMPTY_EVERY_S))
 
     def were_used(self) -> bool:
         """Return whether a task was ever written to the topics, even if its record has been deleted since."""

@@ -11,11 +11,13 @@ import shlex
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import zip_longest
+from functools import partial
+from itertools import starmap, zip_longest
 
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
+from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.kafka_retry import RETRY_DELAY_S, STALE_METADATA
 from quorate.cluster.kafka.topics.topic_rules import (
     Settings,
@@ -81,11 +83,8 @@ def read_settings(
             try:
                 entries = answer.result(timeout_s)
             except (KafkaException, TimeoutError) as error:
-                if (
-                    isinstance(error, KafkaException)
-                    and error.args[0].code() in STALE_METADATA
-                    and time.monotonic() < deadline
-                ):
+                is_stale = isinstance(error, KafkaException) and error.args[0].code() in STALE_METADATA
+                if is_stale and time.monotonic() < deadline:
                     left.append(resource.name)
                 else:
                     failed[resource.name] = Failure.of(error)
@@ -105,7 +104,7 @@ def apply_settings(
 
     With `dry_run`, Kafka checks its ACLs and policies but changes nothing.
     """
-    admin = AdminClient(KafkaAccess.of(kafka).client({"log_level": 0}))
+    admin = new_admin(kafka)
     present, read_failures = read_settings(admin, wanted, timeout_s)
     unapplied = [
         Unapplied(topic=topic, wanted=step, present={}, failure=failure)
@@ -127,14 +126,9 @@ def _alter(
     admin: AdminClient, changes: Mapping[str, Settings], dry_run: bool, timeout_s: float
 ) -> Iterator[tuple[str, Failure]]:
     """Send the changes in one request, and yield each topic that was not changed with its failure."""
+    entry = partial(ConfigEntry, incremental_operation=AlterConfigOpType.SET)
     resources = [
-        ConfigResource(
-            ResourceType.TOPIC,
-            topic,
-            incremental_configs=[
-                ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET) for name, value in step.items()
-            ],
-        )
+        ConfigResource(ResourceType.TOPIC, topic, incremental_configs=list(starmap(entry, step.items())))
         for topic, step in changes.items()
     ]
     answers = admin.incremental_alter_configs(resources, validate_only=dry_run, request_timeout=timeout_s)

@@ -22,7 +22,7 @@ from quorate.cluster.kafka.topics.topic_rules import (
 from quorate.cluster.kafka.topics.topic_settings import how_to_set, read_settings, tool
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
-from quorate.cluster.values.log.topics import all_topics, owner_topic, partitions_of
+from quorate.cluster.values.log.topics import all_topics, owner_topic
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,33 +71,21 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
     copies = {topic: replication_factor_of(one) for topic, one in found.items()}
     settings, unreadable = read_settings(admin, found, timeout_s)
     to_set = {topic: unmet_settings(wanted_settings(topic, copies[topic]), settings[topic]) for topic in settings}
-    states = []
-    for topic in topics:
-        if topic in found:
-            states.append(
-                TopicState(
-                    topic=topic,
-                    is_missing=False,
-                    partitions=len(found[topic].partitions),
-                    to_have=len(found[topic].partitions) if topic in legacy else partitions_of(topic, nodes),
-                    copies=copies[topic],
-                    to_set=to_set.get(topic, {}),
-                    unknown=unreadable[topic].why if topic in unreadable else "",
-                )
-            )
-        else:
-            new = new_topic(topic, len(metadata.brokers), nodes)
-            states.append(
-                TopicState(
-                    topic=topic,
-                    is_missing=True,
-                    partitions=new.num_partitions,
-                    to_have=new.num_partitions,
-                    copies=new.replication_factor,
-                    to_set=new.config or {},
-                )
-            )
-    return states
+
+    def state(topic: str) -> TopicState:
+        new, is_missing = new_topic(topic, len(metadata.brokers), nodes), topic not in found
+        partitions = new.num_partitions if is_missing else len(found[topic].partitions)
+        return TopicState(
+            topic=topic,
+            is_missing=is_missing,
+            partitions=partitions,
+            to_have=partitions if topic in legacy else new.num_partitions,
+            copies=copies.get(topic, new.replication_factor),
+            to_set=(new.config or {}) if is_missing else to_set.get(topic, {}),
+            unknown=unreadable[topic].why if topic in unreadable else "",
+        )
+
+    return list(map(state, topics))
 
 
 def commands(kafka: KafkaAccess | str, states: Sequence[TopicState]) -> list[str]:

@@ -24,10 +24,11 @@ from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.kafka.access.access_check import Refusals
+from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.problems import SLOW_FORGOTTEN_S, Action, KafkaProblems
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.commit_stamp import stamp_of
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import Failed, WatchedThread
 
 LOOK_EVERY_S = 10.0
 RETRY_S = 1.0  # the least time between two looks, and their interval while something is wrong
@@ -61,10 +62,7 @@ class TopicWatch:
     """
 
     def __init__(
-        self,
-        kafka: KafkaAccess | str,
-        topics: Sequence[str] = (),
-        failed: Callable[[BaseException], None] = lambda _error: None,
+        self, kafka: KafkaAccess | str, topics: Sequence[str] = (), failed: Failed = lambda _error: None
     ) -> None:
         self._kafka, self.topics = KafkaAccess.of(kafka), topics
         self.identities: Mapping[str, TopicIdentity] = {}
@@ -80,13 +78,8 @@ class TopicWatch:
         self._missing: frozenset[str] = frozenset()
         self._requests = itertools.count(1)
         self._newest_request: dict[str, int] = {}  # by topic, so that a late answer cannot undo a newer one
-        self._thread = WatchedThread("topic-watch", self._run, failed)
-        self.start, self.look_soon = self._thread.start, self._wake.set
-
-    def stop(self) -> None:
-        self._thread.stopping.set()
-        self._wake.set()
-        self._thread.stop(STOP_S)
+        self._thread = WatchedThread("topic-watch", self._run, failed, self._wake.set, STOP_S)
+        self.start, self.stop, self.look_soon = self._thread.start, self._thread.stop, self._wake.set
 
     def require(self, topics: Collection[str]) -> None:
         """Look for these topics until they exist, and report them while they are missing."""
@@ -156,8 +149,8 @@ class TopicWatch:
     def _client(self) -> AdminClient:
         with self._lock:
             if (admin := self._admin) is None:
-                own = {"log_level": 0, "allow.auto.create.topics": False, "error_cb": self._refusals}
-                admin = self._admin = AdminClient(self._kafka.client(own))
+                own = {"allow.auto.create.topics": False, "error_cb": self._refusals}
+                admin = self._admin = new_admin(self._kafka, own)
             return admin
 
     def _describe(self, topics: Sequence[str], timeout_s: float) -> Callable[[], bool]:

@@ -9,11 +9,8 @@ other topics keep the groups that earlier versions expect.
 
 from __future__ import annotations
 
-from quorate.cluster.values.log.topics import LANES
-
 KEY_GROUP_SIZE = 4
 TASK_KEY_GROUP_SIZE = 256
-_LONG_LANES = tuple(f".{lane}." for lane in LANES if lane.endswith("-long"))
 # The multiplier for Fibonacci hashing: it spreads consecutive groups evenly, and no stride of keys hits one partition
 # only.
 _GOLDEN = 0x9E37_79B9_7F4A_7C15
@@ -23,10 +20,7 @@ KEY_BYTES = 8
 
 def key_group_size(topic: str) -> int:
     """Return how many consecutive keys share a partition of this topic."""
-    if topic.endswith((".tasks", ".results")):
-        return TASK_KEY_GROUP_SIZE
-    # Earlier versions have a topic per lane, and spread the tasks of long lanes one by one.
-    return 1 if any(lane in topic for lane in _LONG_LANES) else KEY_GROUP_SIZE
+    return TASK_KEY_GROUP_SIZE if topic.endswith((".tasks", ".results")) else KEY_GROUP_SIZE
 
 
 def partition_of(key: bytes, group_size: int, partitions: int) -> int:

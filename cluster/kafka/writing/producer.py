@@ -2,34 +2,28 @@
 
 A task's Kafka key is its integer ID in 8 bytes. Quorate derives the partition from that key itself (`partitioner.py`),
 which needs the topic's partition count. Until that count is known, records with a task's key are *held* in memory.
-
-The module also has a consumer for whole topics.
 """
 
 from __future__ import annotations
 
 import contextlib
-import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
+from quorate.cluster.kafka.access.clients import QUIET
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import FORGOTTEN_S, SLOW_FORGOTTEN_S, Action, KafkaProblems
 from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, key_group_size, partition_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.log.topics import reading_group
 
-# Base settings for Kafka clients. Log level 2 limits the client library to critical messages.
-QUIET = {"log_level": 2, "topic.metadata.refresh.interval.ms": 30_000}
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the wait for more records to batch, which triples the throughput under load
 PROMPT_LINGER_MS = 0.0  # for results and single submits: without the wait, a task starts in a third of the time
@@ -43,8 +37,6 @@ QUEUE_FULL = "the node's Kafka producer queue is full"
 # sizes in turn. With the last one, every record is alone, so only a record that is itself too large fails.
 SMALLER_BATCH_BYTES = (16_384, 1)
 TOO_LARGE = (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE)
-
-_log = logging.getLogger(__name__)
 
 
 class _HeldSend(NamedTuple):
@@ -407,38 +399,3 @@ def record_position(message: Message) -> tuple[str, int, int]:
     if topic is None or partition is None or offset is None:
         raise ValueError("a message without a topic, partition or offset is an error event, not a record")
     return topic, partition, offset
-
-
-def whole_topics_consumer(
-    kafka: KafkaAccess | str,
-    topics: Sequence[str],
-    *,
-    timeout_s: float,
-    starts: Mapping[tuple[str, int], int] | None = None,
-) -> Consumer:
-    """Return a consumer that is assigned all partitions of `topics`. Raises `Unavailable`.
-
-    It reads each (topic, partition) from its offset in `starts`, or else from its beginning.
-    """
-    properties = QUIET | {
-        "group.id": reading_group(topics[0]),
-        "auto.offset.reset": "earliest",  # if records were deleted in the meantime
-        "enable.auto.commit": False,
-        "fetch.queue.backoff.ms": 10,  # by default, fetching pauses for a second whenever the local queue is full
-        "reconnect.backoff.max.ms": 1_000,
-    }
-    consumer = Consumer(KafkaAccess.of(kafka).consumer(properties))
-    try:
-        found = consumer.list_topics(timeout=timeout_s).topics
-    except KafkaException as error:
-        consumer.close()
-        raise Unavailable(f"no Kafka broker answers at {kafka} within {timeout_s:g} s") from error
-    consumer.assign(
-        [
-            TopicPartition(topic, partition, (starts or {}).get((topic, partition), OFFSET_BEGINNING))
-            for topic in topics
-            if topic in found
-            for partition in found[topic].partitions
-        ]
-    )
-    return consumer

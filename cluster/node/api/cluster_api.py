@@ -6,7 +6,6 @@ Each method delegates to a component of the node.
 from __future__ import annotations
 
 import time
-from dataclasses import replace
 
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView
@@ -19,7 +18,7 @@ class ClusterApi:
 
     def view(self) -> NodeView:
         """Return this node's status, including its readiness, leader, peers and counters."""
-        return replace(self._components.views.node(), upgrade_waits_for=self._components.upgrade.waits_for())
+        return self._components.views.node()
 
     def machine(self, *, timeout_s: float) -> MachineView:
         """Inspect this node's disk, clock, resource limits and access to Kafka, as `quorate doctor` does.
@@ -115,20 +114,20 @@ class ClusterApi:
         self._components.changes.session_ended(node, session, timeout_s)
 
     def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
-        """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
+        """Finish an upgrade from version 0.1 or 0.2, which the leader also does by itself. Safe to repeat.
 
         Args:
-            who: Name of the operator, for the log.
+            who: Name of the operator; unused.
             timeout_s: Deadline in seconds.
 
         Returns:
-            The peer addresses of the nodes that were holding up the upgrade.
+            An empty list, because no node can hold up the upgrade.
 
         Raises:
-            Refused: The leader has not been upgraded, or the upgraded voters are not a quorum.
             Unavailable: No quorum responded in time.
         """
-        return self._components.upgrade.force(who=who, timeout_s=timeout_s)
+        self._components.upgrade.switch(timeout_s)
+        return []
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until this node can reach a quorum.

@@ -15,13 +15,13 @@ from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.load.runs import NodeRuns
 from quorate.cluster.node.monitoring.views import NodeViews
-from quorate.cluster.node.queues.backlog import Backlog
+from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
-from quorate.cluster.node.task_status.explanations import Explanations
+from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade
@@ -29,21 +29,8 @@ from quorate.consensus import KeyService
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class QueueComponents:
-    """The components for listing queues. `partition_count` is that of the task topic, or 0 if it is unknown."""
-
-    ledger: KeyService
-    backlog: Backlog
-    peers: PeerQueries
-    waiting: WaitingTasks
-    delayed: DelayedTasks
-    early: EarlyRuns
-    partition_count: Callable[[], int]
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
 class ApiComponents:
-    """The components that the API methods call."""
+    """The components that the API methods call. `partition_count` is that of the task topic, or 0 if it is unknown."""
 
     ledger: KeyService
     topic_ownership: TopicOwnership
@@ -54,7 +41,7 @@ class ApiComponents:
     delayed: DelayedTasks
     doubts: Doubts
     history: TaskHistory
-    explanations: Explanations
+    explanations: TaskInspector
     views: NodeViews
     runs: NodeRuns
     changes: OperatorChanges
@@ -62,4 +49,8 @@ class ApiComponents:
     missing: MissingHandlers
     schedules: Schedules
     upgrade: Upgrade
-    queues: QueueComponents
+    backlog: BacklogTracker
+    peers: PeerQueries
+    waiting: WaitingTasks
+    early: EarlyRuns
+    partition_count: Callable[[], int]

@@ -7,14 +7,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.node.api.queue_api import QueueApi
 from quorate.cluster.values.views import HandlersView, LimitsView
+from quorate.executor.internal_api import TENANT
+
+TENANTS_SEARCH_S = 3.0
 
 
-class ControlApi:
+class ControlApi(QueueApi):
     """A base class of `Node`. The methods are thread-safe, and need a started node."""
-
-    _components: ApiComponents
 
     def handlers(self) -> HandlersView:
         """Return this node's handler sources, and the cluster's missing and renamed handlers."""
@@ -53,9 +54,22 @@ class ControlApi:
         self._components.missing.rename(old, new, who=who, timeout_s=timeout_s)
         return self.handlers()
 
-    def limits(self) -> LimitsView:
-        """Return the current limits, pauses and purges from this node's copy of the ledger."""
-        view = self._components.views.limits()
+    def limits(self, *, with_tenants: bool = False, tenant: str = "", timeout_s: float = 0.0) -> LimitsView:
+        """Return the current limits, pauses and purges from this node's copy of the ledger.
+
+        Args:
+            with_tenants: Whether to add the use of per-tenant limits by the tenants of current and recent tasks.
+            tenant: A tenant whose use to add instead, or an empty string.
+            timeout_s: Deadline in seconds for finding the tenants.
+
+        Returns:
+            The limits.
+        """
+        view = self._components.views.limits({tenant} - {""})
+        if with_tenants and not tenant and any(one.scope == TENANT for one in view.named):
+            view = self._components.views.limits(self._recent_tenants(min(timeout_s, TENANTS_SEARCH_S)))
+            named = (replace(one, tenants=tuple(use for use in one.tenants if use.used)) for one in view.named)
+            view = replace(view, named=tuple(named))
         return replace(view, paused=view.paused + self._components.changes.paused_limits())
 
     def change_limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> LimitsView:

@@ -10,5 +10,5 @@ from quorate.cluster.node.api.schedule_api import ScheduleApi
 from quorate.cluster.node.api.task_api import TaskApi
 
 
-class NodeApi(TaskApi, OutcomeApi, QueueApi, ClusterApi, ControlApi, ScheduleApi):
+class NodeApi(TaskApi, OutcomeApi, ControlApi, QueueApi, ClusterApi, ScheduleApi):
     """The base class of `Node`, which sets `_components` when it starts."""

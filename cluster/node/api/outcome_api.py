@@ -16,6 +16,7 @@ from quorate.cluster.values.views import (
     SettledPage,
     TaskFilter,
 )
+from quorate.executor.internal_api import join_zones
 
 
 class OutcomeApi:
@@ -70,6 +71,23 @@ class OutcomeApi:
             Unavailable: Kafka or a quorum did not respond in time.
         """
         return self._components.dead.settle(verb, chosen, cursor=cursor, limit=limit, who=who, timeout_s=timeout_s)
+
+    def retry_dead(self, key: int, new_key: int, arguments: bytes, *, zones: bytes, who: str, timeout_s: float) -> None:
+        """Retry one dead task with corrected arguments. Safe to repeat with the same `new_key`.
+
+        Args:
+            key: The dead task's key.
+            new_key: A reserved key for the new task.
+            arguments: The encoded arguments.
+            zones: The encoded time zones of their datetimes, or empty.
+            who: Name of the operator, for the audit trail.
+            timeout_s: Deadline in seconds.
+
+        Raises:
+            Refused: The arguments do not fit the handler, or the task is not dead or was already retried or discarded.
+            Unavailable: Kafka or a quorum did not respond in time.
+        """
+        self._components.dead.retry_corrected(key, new_key, join_zones(arguments, zones), who=who, timeout_s=timeout_s)
 
     def doubts(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
         """List one page of the tasks that are in doubt.

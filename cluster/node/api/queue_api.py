@@ -12,10 +12,13 @@ A page is flagged as incomplete if a node did not reply in time.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 
 from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.node.history.history import PAGE_RUNS_MAX
 from quorate.cluster.node.queues.unfinished_pages import RUNNING, WAITING, FirstTasks, Query, merged_page
-from quorate.cluster.values.views import DelayedPage, QueuesView, RunNowView, UnfinishedPage
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.views import DelayedPage, QueuesView, RunNowView, RunView, TaskFilter, UnfinishedPage
 
 
 class QueueApi:
@@ -25,7 +28,7 @@ class QueueApi:
 
     def queues(self) -> QueuesView:
         """Return the cluster's waiting and running tasks by handler, from the nodes' latest reports."""
-        return self._components.queues.backlog.queues()
+        return self._components.backlog.queues()
 
     def unfinished(
         self, state: str, *, handler: str, tenant: str, with_arguments: bool, cursor: str, limit: int, timeout_s: float
@@ -53,7 +56,7 @@ class QueueApi:
             return self._waiting(query, timeout_s)
         if state == RUNNING:
             return self._running(query, timeout_s)
-        return self._components.queues.delayed.unfinished(query, timeout_s)
+        return self._components.delayed.unfinished(query, timeout_s)
 
     def delayed(self, handler: str, *, limit: int, timeout_s: float) -> DelayedPage:
         """List tasks that are not due yet.
@@ -84,11 +87,21 @@ class QueueApi:
         Returns:
             The result for each task.
         """
-        return self._components.queues.early.run_now(keys, who=who, timeout_s=timeout_s)
+        return self._components.early.run_now(keys, who=who, timeout_s=timeout_s)
+
+    def _recent_tenants(self, timeout_s: float) -> set[str]:
+        """Return the tenants of the first running and waiting tasks and the latest runs. The ledger has only digests."""
+        tasks, runs = list(self._running(Query(RUNNING), timeout_s / 3).tasks), list[RunView]()
+        with suppress(Unavailable):  # limits must remain visible while Kafka is down
+            runs += self._components.history.page(
+                TaskFilter(), cursor="", limit=PAGE_RUNS_MAX, timeout_s=timeout_s / 3
+            ).runs
+            tasks += self._waiting(Query(WAITING), timeout_s / 3).tasks
+        return ({one.description.tenant for one in tasks if one.description} | {run.tenant for run in runs}) - {""}
 
     def _waiting(self, query: Query, timeout_s: float) -> UnfinishedPage:
         """Ask all nodes for the offsets of their unfinished tasks, and read those that are not running from Kafka."""
-        components = self._components.queues
+        components = self._components
         # The two steps share the timeout, and leave part of it for the response.
         replies = components.peers.ask(query, timeout_s / 4).values()
         running_keys = {key for reply in replies for key in reply.running_keys}
@@ -102,7 +115,7 @@ class QueueApi:
 
     def _running(self, query: Query, timeout_s: float) -> UnfinishedPage:
         """Merge the running tasks that the nodes report. The page is complete if every live node has replied."""
-        components = self._components.queues
+        components = self._components
         replies_by_node = components.peers.ask(query, timeout_s / 2)
         collector = FirstTasks(query)  # keeps only the first page of tasks after the query's cursor
         for reply in replies_by_node.values():

@@ -7,7 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.node.task_status.unique_lookup import key_of_unique
+from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Cancellation, NewTask, OutputView, Submitted, TaskCounts, TaskStatus
 
 
@@ -58,6 +61,37 @@ class TaskApi:
             One status per key, in order.
         """
         return self._components.tasks.status(keys, with_result=with_result, timeout_s=timeout_s)
+
+    def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
+        """Search for the descriptions of tasks.
+
+        Args:
+            statuses: The result of `status`.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The statuses, with the descriptions that were found in time.
+        """
+        return self._components.explanations.describe(statuses, timeout_s=timeout_s)
+
+    def find_unique(self, value: str, *, timeout_s: float) -> int:
+        """Look a task up by its idempotency key.
+
+        Args:
+            value: The unique value.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The key of the task that has the value, or 0.
+
+        Raises:
+            Unavailable: No quorum responded in time.
+        """
+        try:
+            self._components.ledger.barrier(timeout_s=timeout_s)  # another node may just have accepted the task
+        except TimeoutError:
+            raise Unavailable("no quorum responded in time: try again") from None
+        return key_of_unique(self._components.ledger, value, wall_clock_ms())
 
     def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         """Count tasks by state.

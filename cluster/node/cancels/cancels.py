@@ -60,15 +60,10 @@ class Cancels:
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
         after_marks = self._ledger_facts(keys)
         # Marking a task removes its claim, so the attempt number comes from the two earlier reads.
+        attempts = (max(first.attempt, second.attempt) for first, second in zip(initial, after_acks, strict=True))
         return [
-            decide_answer(
-                final,
-                started,
-                session_names,
-                silent_nodes=silent_nodes,
-                attempt=max(before.attempt, acknowledged.attempt),
-            )
-            for before, acknowledged, final in zip(initial, after_acks, after_marks, strict=True)
+            decide_answer(final, started, session_names, silent_nodes=silent_nodes, attempt=attempt)
+            for final, attempt in zip(after_marks, attempts, strict=True)
         ]
 
     def _propose(self, command: Sequence[Any], timeout_s: float) -> int:

@@ -11,6 +11,9 @@ on another node. A retry therefore takes three steps (`docs/decisions/0012-dead-
    same new key.
 2. Store the new task in Kafka. Its envelope names the dead key in `retry_of`.
 3. Settle the dead task.
+
+A retry with corrected arguments brings its own new key. If the binding has another key, the task may already be stored
+with other arguments, so the correction is refused.
 """
 
 from __future__ import annotations
@@ -18,13 +21,15 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from heapq import merge
 from itertools import groupby, islice
 from operator import attrgetter
 from typing import Protocol
 
+from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dead_letters.bulk_settlement import HELD_BACK, BulkSettlement, in_order_of_death
@@ -32,20 +37,22 @@ from quorate.cluster.node.dead_letters.dead_search import (
     FINAL_FAILURES,
     DeadSearch,
     FoundDead,
+    corrected,
     first_offsets,
     retry_of_dead,
+    validate_request,
 )
 from quorate.cluster.node.dead_letters.settled_dead import Unsettled
 from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
+from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.errors import Exhausted, RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.records import parse_place
-from quorate.cluster.values.log.topics import dead_topic
 from quorate.cluster.values.task import Submitted
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import ConsensusError, KeyService
@@ -57,10 +64,17 @@ PAGE_TASKS_MAX = 1000
 SETTLED_TASKS_MAX = 4000  # per page of a retry or discard
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 CATCH_UP_S = 2.0
+NOT_RECORDED = "Kafka did not record the retry or discard ({}): run the command again"
 # When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
 COUNTED_KEYS_MAX = 1000
 COUNTED_PART_KEYS = 20_000  # counted together, which holds the GIL for about a millisecond
 RETRY_BINDING_TTL_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
+
+Retries = list[tuple[FoundDead, str, bytes]]  # dead tasks, each with the topic and record of its retry
+
+
+def _binding_end_ms() -> int:
+    return int((time.time() + RETRY_BINDING_TTL_S) * 1000)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,21 +95,19 @@ class DeadIndex(Protocol):
     def has_read_all_dead(self, timeout_s: float) -> bool: ...
 
 
+@dataclass(eq=False)
 class DeadTasks:
     """The dead-letter calls of the API. Thread-safe. `producer` must use `acks=all`."""
 
-    def __init__(
-        self,
-        kafka: KafkaAccess | str,
-        prefix: str,
-        ledger: KeyService,
-        results: DeadIndex,
-        submits: Submits,
-        producer: TaskProducer,
-        others: OtherNodes,
-    ) -> None:
-        self._kafka, self._topic, self._others = kafka, dead_topic(prefix), others
-        self._ledger, self._results, self._submits, self._producer = ledger, results, submits, producer
+    kafka: KafkaAccess | str
+    topic: str
+    ledger: KeyService
+    results: DeadIndex
+    submits: Submits
+    producer: TaskProducer
+    others: OtherNodes
+
+    def __post_init__(self) -> None:
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
@@ -119,18 +131,12 @@ class DeadTasks:
         error. Unless they are listed, tasks submitted since the first page are skipped too, such as retries that have
         died again.
         """
-        if verb not in tuple(Verb):
-            raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
         deadline = time.monotonic() + timeout_s
-        bulk = BulkSettlement.from_cursor(cursor, int(time.time() * 1000))
-        self._prepare(dead_filter, bulk.position, timeout_s)
+        bulk = BulkSettlement.from_cursor(cursor, wall_clock_ms())
+        self._prepare(dead_filter, bulk.position, timeout_s, verb)
         limit = min(limit, SETTLED_TASKS_MAX)
         scan = self._scan(dead_filter, bulk.position, limit, timeout_s, submitted_before_ms=bulk.started_ms)
-        views = [
-            SettledView(key=one.view.key, place=one.view.place, error=f"already resolved: {one.view.settled}")
-            for one in scan.found
-            if one.view.settled
-        ]
+        views = [one.already_settled() for one in scan.found if one.view.settled]
         unsettled = [one for one in scan.found if not one.view.settled]
         if Verb(verb) is Verb.RETRY:
             views += self._retry(unsettled, bulk, who, deadline)
@@ -140,15 +146,41 @@ class DeadTasks:
         cursor = bulk.cursor_at(scan.cursor)
         return SettledPage(tasks=tuple(views), cursor=cursor, looked=scan.looked, total=scan.total)
 
+    def retry_corrected(self, key: int, new_key: int, arguments: bytes, *, who: str, timeout_s: float) -> None:
+        """Retry a dead task as `new_key`, with other arguments. Raises `Refused`, `Exhausted`, `Unavailable`."""
+        deadline, chosen, value = time.monotonic() + timeout_s, DeadFilter(keys=(key,)), f"{DEAD_VALUE}{key}"
+        self._prepare(chosen, "", timeout_s)
+        found, binding = self._scan(chosen, "", 1, timeout_s).found, self.ledger.binding(value)
+        if found and found[0].view.settled and binding is not None and binding.key == new_key and binding.confirmed:
+            return  # a repeated request
+        one, submit = corrected(found, key, arguments)
+        if isinstance(refusal := self.submits.prepare(submit), Submitted):
+            if refusal.retry_after_s:
+                raise Exhausted(refusal.error or "", retry_after_s=refusal.retry_after_s)
+            raise Refused(refusal.error)
+        if isinstance(record := self._prepare_retry(one), str):
+            raise Refused(record)
+        left_s = max(0.1, deadline - time.monotonic())
+        with ledger_errors(f"quorate dead show {key}"):
+            bound = self.ledger.bind(value, new_key, _binding_end_ms(), timeout_s=left_s).key
+        if bound != new_key:
+            raise Refused(
+                f"an earlier retry of task {key} has reserved the key {bound}, and may have other arguments: "
+                f"finish it with `quorate dead retry {key}`"
+            )
+        [view] = self._store_retries([(one, *record)], [new_key], lambda _: None, who, deadline)
+        if view.error:
+            raise Unavailable(view.error)
+
     @property
     def counters(self) -> dict[str, int]:
         """`dead_open` is the number of dead tasks that were neither retried nor discarded."""
         count = self.unsettled_count()
-        return {**self._counters, "dead_open": self._others.directory().dead if count is None else count}
+        return {**self._counters, "dead_open": self.others.directory().dead if count is None else count}
 
     def unsettled_count(self) -> int | None:
         """Return the number of unsettled dead tasks, or None if this node has not read the dead-letter topic."""
-        if (unsettled := self._results.unsettled_dead()) is None:
+        if (unsettled := self.results.unsettled_dead()) is None:
             return None
         keys = unsettled.keys
         return len(keys) if len(keys) > COUNTED_KEYS_MAX else self._count(keys, FINAL_FAILURES)
@@ -157,28 +189,28 @@ class DeadTasks:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
         total, remaining = 0, iter(keys)
         while part := list(islice(remaining, COUNTED_PART_KEYS)):
-            total += sum(count for outcome, count in self._ledger.count_outcomes(part).items() if outcome in outcomes)
+            total += sum(count for outcome, count in self.ledger.count_outcomes(part).items() if outcome in outcomes)
         return total
 
     def _search(self, dead_filter: DeadFilter, limit: int, submitted_before_ms: int | None = None) -> DeadSearch:
         return DeadSearch(
             query=dead_filter,
             limit=limit,
-            outcome_of=lambda key: self._ledger.outcome(key) or "",
-            is_settled=self._results.is_settled,
+            outcome_of=lambda key: self.ledger.outcome(key) or "",
+            is_settled=self.results.is_settled,
             submitted_before_ms=submitted_before_ms,
         )
 
     def _newest(self, dead_filter: DeadFilter, limit: int, timeout_s: float) -> _ScanResult | None:
         """Read the topic backward. Return None if the index cannot count the matches, or one page is not enough."""
-        unsettled, outcome = self._results.unsettled_dead(dead_filter.handler), dead_filter.outcome
+        unsettled, outcome = self.results.unsettled_dead(dead_filter.handler), dead_filter.outcome
         is_indexed = dead_filter == DeadFilter(handler=dead_filter.handler, outcome=outcome)
         if unsettled is None or not is_indexed or not 0 < limit <= PAGE_TASKS_MAX:
             return None
         count = self._count(unsettled.keys, [outcome] if outcome else FINAL_FAILURES)
         count += 0 if outcome else unsettled.invalid
         search, until = self._search(dead_filter, min(limit, count)), time.monotonic() + min(SCAN_S, timeout_s / 4)
-        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             records = merge(*map(topic.newest_first, topic.ends), key=attrgetter("stored_ms"), reverse=True)
             for scanned, record in enumerate(records if count else ()):
                 search.scan(record)
@@ -190,19 +222,18 @@ class DeadTasks:
             omitted = count - len(found) if search.is_full else 0
             return _ScanResult(found=found, cursor="", looked=topic.total, total=topic.total, omitted=omitted)
 
-    def _prepare(self, dead_filter: DeadFilter, cursor: str, timeout_s: float) -> None:
+    def _prepare(self, dead_filter: DeadFilter, cursor: str, timeout_s: float, verb: str = Verb.RETRY) -> None:
         """Validate a request, and catch up with the topic and the ledger. Raises `Refused`, `Unavailable`."""
-        if dead_filter.outcome not in ("", *FINAL_FAILURES):
-            raise Refused(f"unknown outcome {dead_filter.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+        validate_request(dead_filter, verb)
         if cursor and parse_place(cursor) is None:
             raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
-        if not all(map(parse_place, dead_filter.places)):
-            raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
-        if not self._results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
+        if not self.results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
             raise Unavailable(
                 "this node has not finished reading the dead-letter queue: try again, or use another node"
             )
-        self._catch_up_with_ledger(min(timeout_s, CATCH_UP_S))
+        # See every task that any node reports as dead. Without a quorum, continue with the local replica.
+        with suppress(ConsensusError, TimeoutError):
+            self.ledger.barrier(timeout_s=min(timeout_s, CATCH_UP_S))
 
     def _scan(
         self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
@@ -211,9 +242,9 @@ class DeadTasks:
         until = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = self._search(dead_filter, max(1, limit), submitted_before_ms)
         # If the filter names keys or places, start at their known offsets instead of reading everything.
-        named = [*self._results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
+        named = [*self.results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
         start_offsets = first_offsets(named) if search.names_records else None
-        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             next_cursor = ""
             for record in topic.records(cursor, start_offsets):
                 search.scan(record)
@@ -227,51 +258,36 @@ class DeadTasks:
                 total=topic.total,
             )
 
-    def _catch_up_with_ledger(self, timeout_s: float) -> None:
-        """Catch up with the ledger, to see every task that any node reports as dead. Without a quorum, go on."""
-        try:
-            self._ledger.barrier(timeout_s=timeout_s)
-        except (ConsensusError, TimeoutError) as error:
-            _log.debug("dead_tasks_without_barrier why=%s", error)
-
     def _retry(self, found: Sequence[FoundDead], bulk: BulkSettlement, who: str, deadline: float) -> list[SettledView]:
         """Store a new task for each dead one, and then settle those whose new task was stored."""
         views: list[SettledView] = []
-        retries: list[tuple[FoundDead, str, bytes]] = []
+        retries: Retries = []
         for one in in_order_of_death(found):
             topic_and_record = HELD_BACK if bulk.is_held_back(one) else self._prepare_retry(one)
             if isinstance(topic_and_record, str):
                 bulk.hold_back_after(one)
-                views.append(SettledView(key=one.view.key, place=one.view.place, error=topic_and_record))
+                views.append(one.settled_view(error=topic_and_record))
             else:
                 retries.append((one, *topic_and_record))
-        until_ms = int((time.time() + RETRY_BINDING_TTL_S) * 1000)
-        new_keys = self._submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
-        stored = bind_and_store(
-            self._ledger,
-            self._producer,
-            [
-                ToStore(
-                    value=f"{DEAD_VALUE}{one.view.key}",
-                    key=key,
-                    until_ms=until_ms,
-                    topic=topic,
-                    record=record,
-                    order=one.order,
-                )
-                for key, (one, topic, record) in zip(new_keys, retries, strict=True)
-            ],
-            timeout_s=max(0.1, deadline - time.monotonic()),
-        )
-        settled = []
+        new_keys = self.submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
+        return views + self._store_retries(retries, new_keys, bulk.hold_back_after, who, deadline)
+
+    def _store_retries(
+        self, retries: Retries, new_keys: Iterable[int], failed: Callable[[FoundDead], None], who: str, deadline: float
+    ) -> list[SettledView]:
+        """Take the three steps of a retry. `failed` receives each task whose retry could not be stored."""
+        tasks = [
+            ToStore(f"{DEAD_VALUE}{one.view.key}", key, _binding_end_ms(), topic, record, one.order)
+            for key, (one, topic, record) in zip(new_keys, retries, strict=True)
+        ]
+        stored = bind_and_store(self.ledger, self.producer, tasks, timeout_s=max(0.1, deadline - time.monotonic()))
+        settled, views = [], []
         for (one, _, _), result in zip(retries, stored, strict=True):
             if result.error is None:
                 settled.append((one, result.key))
             else:
-                bulk.hold_back_after(one)
-                views.append(
-                    SettledView(key=one.view.key, place=one.view.place, new_key=result.key, error=result.error)
-                )
+                failed(one)
+                views.append(one.settled_view(result.key, result.error))
         return views + self._store_settlements(Verb.RETRY, settled, who, deadline)
 
     def _prepare_retry(self, one: FoundDead) -> tuple[str, bytes] | str:
@@ -279,12 +295,10 @@ class DeadTasks:
         envelope = one.envelope
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
-        envelope = replace(envelope, handler=self._submits.resolve_rename(envelope.handler))
-        envelope = awaiting_retries(envelope, self._ledger, lambda key: self._results.is_settled(key, ""))
+        envelope = replace(envelope, handler=self.submits.resolve_rename(envelope.handler))
+        envelope = awaiting_retries(envelope, self.ledger, lambda key: self.results.is_settled(key, ""))
         try:
-            prepared = self._submits.prepare_retry(
-                retry_of_dead(envelope, one.view.key, int(time.time() * 1000)), one.priority
-            )
+            prepared = self.submits.prepare_retry(retry_of_dead(envelope, one.view.key, wall_clock_ms()), one.priority)
         except RecordError as error:
             return str(error)
         return (prepared.error or prepared.code) if isinstance(prepared, Submitted) else prepared
@@ -293,23 +307,20 @@ class DeadTasks:
         self, verb: Verb, settled: Sequence[tuple[FoundDead, int]], who: str, deadline: float
     ) -> list[SettledView]:
         """Write a settlement record for each dead task, which comes with the key of its retry or 0."""
-        at_ms = int(time.time() * 1000)
+        at_ms = wall_clock_ms()
         # A settlement must follow its dead record, whose partition does not always follow from its key.
         reasons: list[str | None] = []
         settled = sorted(settled, key=lambda pair: pair[0].partition)
         for partition, pairs in groupby(settled, key=lambda pair: pair[0].partition):
-            records = [
-                (
-                    self._topic,
-                    encode_key(one.view.key) if one.view.key else b"",
-                    encode_settlement(
-                        Settlement(verb=verb, place=one.view.place, who=who or "unknown", at_ms=at_ms, new_key=new_key)
-                    ),
+            records = []
+            for one, new_key in pairs:
+                settlement = Settlement(
+                    verb=verb, place=one.view.place, who=who or "unknown", at_ms=at_ms, new_key=new_key
                 )
-                for one, new_key in pairs
-            ]
-            timeout_s = max(0.1, deadline - time.monotonic())
-            reasons += self._producer.produce_many(records, timeout_s=timeout_s, partition=partition)
+                records.append(
+                    (self.topic, encode_key(one.view.key) if one.view.key else b"", encode_settlement(settlement))
+                )
+            reasons += self.producer.produce_many(records, timeout_s=seconds_left(deadline), partition=partition)
         stored_count = sum(reason is None for reason in reasons)
         with self._lock:
             self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += stored_count
@@ -317,13 +328,6 @@ class DeadTasks:
             keys = [one.view.key or one.view.place for one, _ in settled]
             _log.info("dead_tasks_settled verb=%s who=%s count=%d first=%s", verb.value, who, stored_count, keys[0])
         return [
-            SettledView(
-                key=one.view.key,
-                place=one.view.place,
-                new_key=new_key,
-                error=""
-                if reason is None
-                else f"Kafka did not record the retry or discard ({reason}): run the command again",
-            )
+            one.settled_view(new_key, "" if reason is None else NOT_RECORDED.format(reason))
             for (one, new_key), reason in zip(settled, reasons, strict=True)
         ]

@@ -14,11 +14,13 @@ may have succeeded later. So a task is returned only if the ledger has its outco
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.dead_record import Attempt, DeadRecord, Settlement, decode_dead, read_attempts
+from quorate.cluster.node.descriptions import describe_dead
+from quorate.cluster.node.retries.retry_record import HISTORY, history_of
+from quorate.cluster.values.errors import RecordError, Refused
+from quorate.cluster.values.formats.dead_record import Attempt, DeadRecord, Settlement, Verb, decode_dead
 from quorate.cluster.values.formats.envelope import (
     DOOMED,
     EARLIER_RETRY_OF,
@@ -31,13 +33,14 @@ from quorate.cluster.values.formats.envelope import (
     decode_envelope,
     decode_key,
     retried_keys_of,
+    tenant_id_of,
+    tenant_of,
 )
-from quorate.cluster.values.log.records import StoredRecord
-from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView
+from quorate.cluster.values.log.records import StoredRecord, parse_place
+from quorate.cluster.values.refusals import tenant_digest
+from quorate.cluster.values.task import NewTask
+from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView
 
-HISTORY = "history"  # the envelope option that lists the attempts before the last one
-DEFAULT_PRIORITY = "normal"
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
 # The text shown for a settled record until the scan reaches its settlement, which has the details.
 SETTLED_PLACEHOLDER = "settled"
@@ -65,13 +68,19 @@ class FoundDead:
 
     view: DeadView
     envelope: Envelope | None
-    priority: str = DEFAULT_PRIORITY
+    priority: str = "normal"
     partition: int = 0  # in the dead-letter topic
 
     @property
     def order(self) -> int:
         """The digest of the task's order key, or 0."""
         return 0 if self.envelope is None else self.envelope.order
+
+    def settled_view(self, new_key: int = 0, error: str = "") -> SettledView:
+        return SettledView(key=self.view.key, place=self.view.place, new_key=new_key, error=error)
+
+    def already_settled(self) -> SettledView:
+        return self.settled_view(error=f"already resolved: {self.view.settled}")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -136,6 +145,8 @@ class DeadSearch:
             return
         if query.handler and (envelope is None or envelope.handler != query.handler):
             return
+        if query.tenant and (envelope is None or not _has_tenant(envelope, query.tenant)):
+            return
         outcome = self.outcome_of(key) if key else ""
         if key and outcome not in FINAL_FAILURES:
             return
@@ -151,13 +162,34 @@ class DeadSearch:
             _view(key, record, dead, envelope), outcome=outcome, settled=SETTLED_PLACEHOLDER if is_settled else ""
         )
         self.size_bytes += len(record.value)
-        priority = dead.topic.rpartition(".")[2]
         self.found[identity] = FoundDead(
-            view=view,
-            envelope=envelope,
-            priority=priority if priority in PRIORITIES else DEFAULT_PRIORITY,
-            partition=record.partition,
+            view=view, envelope=envelope, priority=dead.priority, partition=record.partition
         )
+
+
+def validate_request(chosen: DeadFilter, verb: str = Verb.RETRY) -> None:
+    """Raise `Refused` if the filter or the action is invalid."""
+    if verb not in tuple(Verb):
+        raise Refused(f"unknown dead-letter queue action {verb[:20]!r}: use one of {', '.join(Verb)}")
+    if chosen.outcome not in ("", *FINAL_FAILURES):
+        raise Refused(f"unknown outcome {chosen.outcome[:20]!r}: use one of {', '.join(FINAL_FAILURES)}")
+    if not all(map(parse_place, chosen.places)):
+        raise Refused("a position in the dead-letter queue must have the form PARTITION:OFFSET")
+
+
+def corrected(found: Sequence[FoundDead], key: int, arguments: bytes) -> tuple[FoundDead, NewTask]:
+    """Return the dead task with other arguments, and the submit that validates them. Raises `Refused`."""
+    if not found or found[0].envelope is None:
+        raise Refused(f"task {key} is not in the dead-letter queue")
+    if found[0].view.settled:
+        raise Refused(f"task {key} was already retried or discarded: see `quorate dead show {key}`")
+    envelope = replace(found[0].envelope, arguments=arguments)
+    return replace(found[0], envelope=envelope), NewTask(handler=envelope.handler, arguments=arguments)
+
+
+def _has_tenant(envelope: Envelope, tenant: str) -> bool:
+    """Return whether the task belongs to a tenant. Before 0.5, records had only the digest of its ID."""
+    return tenant_id_of(envelope.options) == tenant or tenant_of(envelope.options) == tenant_digest(tenant)
 
 
 def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
@@ -199,29 +231,20 @@ def decode_task(key: bytes, dead: DeadRecord) -> tuple[int, Envelope | None]:
 
 
 def _view(key: int, record: StoredRecord, dead: DeadRecord, envelope: Envelope | None) -> DeadView:
-    if envelope is None:
-        return DeadView(
-            key=0,
-            place=record.place,
-            handler="",
-            kind="",
-            submitted_ms=0,
-            died_ms=record.stored_ms,
-            error=dead.reason,
-            attempts=attempt_views(dead.attempts),
-        )
-    retry_of = envelope.options.get(RETRY_OF, 0)
+    task = envelope or Envelope(handler="", arguments=b"")
+    retry_of = task.options.get(RETRY_OF, 0)
     return DeadView(
         key=key,
         place=record.place,
-        handler=envelope.handler,
-        kind=envelope.kind,
-        submitted_ms=envelope.submitted_ms,
+        handler=task.handler,
+        kind=task.kind,
+        submitted_ms=task.submitted_ms,
         died_ms=record.stored_ms,
         error=dead.reason,
         retry_of=retry_of if isinstance(retry_of, int) else 0,
-        attempts=attempt_views(dead.attempts or read_attempts(envelope.options.get(HISTORY))),
-        arguments=envelope.arguments,
+        attempts=attempt_views(dead.attempts or history_of(task)),
+        arguments=None if envelope is None else envelope.arguments,
+        description=None if envelope is None else describe_dead(envelope, dead),
     )
 
 

@@ -58,7 +58,7 @@ CLOCK_SKEW_MS = 1000  # how far a previous owner's clock may have been ahead
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Routes:
+class Destinations:
     """The destinations of delayed tasks.
 
     Attributes:
@@ -130,15 +130,11 @@ class DelayFlow:
             one, is dropped.
         is_replaced: Returns whether another record of the task has replaced this one, which is then dropped. That
             happens when an operator runs a task early, and with each further submit of a debounced task.
-
-    Attributes:
-        counters: The numbers of records that were "fired", moved to a shorter tier ("climbed"), "dropped" as executed
-            or replaced, and "undecodable".
     """
 
     def __init__(
         self,
-        routes: Routes,
+        routes: Destinations,
         *,
         executed: Callable[[Sequence[int]], list[bool]],
         is_replaced: Callable[[RecordId], bool] = lambda _record: False,
@@ -147,21 +143,12 @@ class DelayFlow:
         self._routes, self._executed, self._is_replaced = routes, executed, is_replaced
         self._heap: DueHeap[_Waiting] = DueHeap() if heap is None else heap
         self._partitions: dict[TierPartition, _Partition] = {}
-        self._moving = 0
-        self.counters = dict.fromkeys(("fired", "climbed", "dropped", "undecodable"), 0)
+        self.moving = 0  # the number of records that were sent and are not acknowledged yet
 
     @property
     def near(self) -> int:
         """The number of tasks that are nearly due, that is, in the heap."""
         return len(self._heap)
-
-    @property
-    def moving(self) -> int:
-        """The number of moved records that Kafka has not acknowledged."""
-        return self._moving
-
-    def tier_partitions(self) -> list[TierPartition]:
-        return list(self._partitions)
 
     def is_moving(self, number: int) -> bool:
         """Return whether a partition with this number has moves that Kafka has not acknowledged."""
@@ -251,15 +238,10 @@ class DelayFlow:
 
     def tick(self, now_ms: int) -> list[Instruction]:
         """Fire the due tasks, and resume the partitions whose pause is over."""
-        out = self._fire(self._heap.pop(now_ms, max(0, MOVES_MAX - self._moving)), now_ms)
+        out = self._fire(self._heap.pop(now_ms, max(0, MOVES_MAX - self.moving)), now_ms)
         # Forget the truncated assignments whose offsets have all completed.
-        drained = [
-            tier_partition
-            for tier_partition, each in self._partitions.items()
-            if each.is_truncated and not len(each.window)
-        ]
-        for tier_partition in drained:
-            del self._partitions[tier_partition]
+        for drained in [key for key, each in self._partitions.items() if each.is_truncated and not len(each.window)]:
+            del self._partitions[drained]
         for tier_partition, partition in self._partitions.items():
             if partition.paused_until_ms is not None and partition.paused_until_ms <= now_ms:
                 if self._has_capacity(partition, pending_moves=0):
@@ -277,7 +259,6 @@ class DelayFlow:
     def _fire(self, due: Sequence[_Waiting], now_ms: int) -> list[Instruction]:
         """Dispatch due tasks: run as many on this node as it accepts, and move the others to the task topic."""
         needed = self._still_needed([(waiting.record, waiting.delayed) for waiting in due])
-        self.counters["fired"] += len(needed)
         groups: dict[tuple[QueueId, bool], list[MovingRecord]] = {}
         for record, delayed in needed:
             partition = self._partitions[record.tier_partition]
@@ -326,18 +307,16 @@ class DelayFlow:
         """
         if record.tier_partition in self._partitions:
             return True
-        self._moving -= 1
+        self.moving -= 1
         return False
 
     def to_commit(self) -> list[tuple[TierPartition, int]]:
         """Return the offsets that have advanced since the last call of `committed`."""
-        intact = [
-            (tier_partition, partition)
+        return [
+            (tier_partition, offset)
             for tier_partition, partition in self._partitions.items()
-            if not partition.is_truncated
+            if not partition.is_truncated and (offset := partition.window.to_commit()) is not None
         ]
-        found = [(tier_partition, partition.window.to_commit()) for tier_partition, partition in intact]
-        return [(tier_partition, offset) for tier_partition, offset in found if offset is not None]
 
     def committed(self, tier_partition: TierPartition, offset: int) -> None:
         """Record that the caller has passed this offset to the Kafka consumer for committing."""
@@ -375,13 +354,12 @@ class DelayFlow:
     def _has_capacity(self, partition: _Partition, pending_moves: int) -> bool:
         return (
             not self._heap.is_full
-            and self._moving + pending_moves < MOVES_MAX
+            and self.moving + pending_moves < MOVES_MAX
             and len(partition.window) < OPEN_OFFSETS_MAX
         )
 
     def _move_to_next_tier(self, records: Sequence[tuple[MovingRecord, Delayed]], now_ms: int) -> list[Move]:
         needed = self._still_needed(records)
-        self.counters["climbed"] += len(needed)
         return self._moves(
             (self._routes.tier(tier_s(delayed.due_ms - now_ms) or NEAR_S), record) for record, delayed in needed
         )
@@ -393,7 +371,6 @@ class DelayFlow:
         keys, needed = [decode_key(record.key) for record, _ in records], []
         for (record, delayed), key, is_executed in zip(records, keys, self._executed(keys), strict=True):
             if is_executed or self._is_replaced(record_id(key, delayed)):
-                self.counters["dropped"] += 1
                 self._complete(record)
             else:
                 needed.append((record, delayed))
@@ -409,13 +386,12 @@ class DelayFlow:
 
     def _dead_letter(self, record: MovingRecord, error: RecordError) -> Move:
         """Return the move of an unreadable record to the dead-letter topic."""
-        self.counters["undecodable"] += 1
         topic, value = self._routes.dead(str(error), record.value)
         self._count_move(record, 1)
         return Move(topic=topic, records=[record._replace(value=value)])
 
     def _count_move(self, record: MovingRecord, change: int) -> None:
-        self._moving += change
+        self.moving += change
         if (partition := self._partitions.get(record.tier_partition)) is not None:
             partition.moving += change
 

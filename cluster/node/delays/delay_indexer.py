@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
-from quorate.cluster.watched_thread import OnDemandThread
+from quorate.cluster.watched_thread import Failed, OnDemandThread
 
 DELAYED_MIN = 150_000
 PAUSE_S = 0.05  # lets waiting lookups have their turn
 
 
 class DelayIndexer:
-    def __init__(self, lookup: DelayLookup, failed: Callable[[BaseException], None]) -> None:
+    def __init__(self, lookup: DelayLookup, failed: Failed) -> None:
         self._lookup, self._thread = lookup, OnDemandThread("delay-index", self._run, failed)
-        self.stop = self._thread.stop
+        self.start, self.stop = self._thread.start, self._thread.stop
 
     def start_if_needed(self, delayed: int) -> None:
         """Call this about once a second, with the number of delayed tasks."""

@@ -22,10 +22,12 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Mapping, Sequence
+from itertools import zip_longest
 from typing import NamedTuple
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
+from quorate.cluster.clocks import seconds_left
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
@@ -194,11 +196,8 @@ class DelayLookup:
             unindexed = self._unindexed_spans(consumer, deadline)
             indexed = self._index.spans(missing)
             # First read the indexed spans that contain the keys, one per partition at a time, and then the new records.
-            rounds = max(map(len, indexed.values()), default=0)
-            for position in range(rounds):
-                next_spans = {
-                    partition: spans[position] for partition, spans in indexed.items() if position < len(spans)
-                }
+            for spans in zip_longest(*indexed.values()):
+                next_spans = {partition: span for partition, span in zip(indexed, spans, strict=True) if span}
                 if not self._read(consumer, next_spans, missing, on_record, deadline):
                     return False
             return not missing or self._read(consumer, unindexed, missing, on_record, deadline, self._index.add)
@@ -209,7 +208,7 @@ class DelayLookup:
     def _new_consumer(self, deadline: float) -> Consumer:
         consumer = span_consumer(self._kafka, group=self._group, saves_memory=True)
         # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
-        consumer.list_topics(timeout=_left_s(deadline))
+        consumer.list_topics(timeout=seconds_left(deadline))
         return consumer
 
     def _unindexed_spans(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:
@@ -220,10 +219,10 @@ class DelayLookup:
         """
         if self._ends is None:
             self._ends = TopicEnds(self._kafka, self._topics)
-        initial_ends = self._ends.read(_left_s(deadline))
+        initial_ends = self._ends.read(seconds_left(deadline))
         nonempty = [TopicPartition(*partition) for partition, end in initial_ends.items() if end > 0]
-        committed = committed_offsets(consumer, nonempty, _left_s(deadline)) if nonempty else []
-        ends = self._ends.read(_left_s(deadline))
+        committed = committed_offsets(consumer, nonempty, seconds_left(deadline))
+        ends = self._ends.read(seconds_left(deadline))
         # A partition that was empty at first has no commit here, but a task may have moved into it since.
         starts = {(commit.topic, commit.partition): max(0, commit.offset) for commit in committed}
         unindexed = {
@@ -241,7 +240,7 @@ class DelayLookup:
         add_to_index: Callable[[PartitionId, Sequence[int], Span], None] = lambda partition, keys, span: None,
     ) -> bool:
         """Read `spans` until no key is missing. Return False if the deadline passes first. Raises `Unavailable`."""
-        for partition, messages, span in read_spans(consumer, spans, silence_s=_left_s(deadline)):
+        for partition, messages, span in read_spans(consumer, spans, silence_s=seconds_left(deadline)):
             keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
             if keys:
                 add_to_index(partition, keys, span)
@@ -271,11 +270,6 @@ class DelayLookup:
             due = due._replace(error=last_error(envelope), traceback=last_traceback(envelope))
         self._cache[key] = due
         return True
-
-
-def _left_s(deadline: float) -> float:
-    """Return the timeout for a Kafka call: the seconds until `deadline`, but at least 0.1."""
-    return max(0.1, deadline - time.monotonic())
 
 
 def _recency(delayed: Delayed) -> tuple[int, int]:

@@ -38,7 +38,7 @@ from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer, record_position
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.delays.clock_watch import ClockWatch
-from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
+from quorate.cluster.node.delays.delay_flow import DelayFlow, Destinations
 from quorate.cluster.node.delays.delay_instructions import (
     Instruction,
     Move,
@@ -51,8 +51,8 @@ from quorate.cluster.node.delays.delay_instructions import (
 )
 from quorate.cluster.node.delays.due_runs import DueRuns
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.retries.retry_record import with_claim_required
-from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.delayed_record import Delayed, RecordId
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
@@ -62,7 +62,6 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.values.log.topics import DUE, dead_topic, delay_topic, delay_topics, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
-from quorate.consensus import KeyService
 
 POLL_S = 0.05  # other threads cannot interrupt a poll, so their callbacks wait up to this long
 FAST_POLL_S = 0.005  # used during a handover, and just after an offer, which the sink may give back immediately
@@ -99,44 +98,36 @@ class Delayer:
     """The `delay` thread. `PartitionKeeper` gives it grants through `assign`, and polls `has_released`.
 
     Args:
-        kafka: How to reach the brokers.
-        prefix: The cluster's topic prefix.
+        context: The parts that the whole node shares. Only the local replica of its ledger is read.
         producer: A producer with `acks=all`.
-        ledger: The ledger, with the tasks' claims and outcomes. Only the local replica is read.
         sink: Receives short tasks that are due.
-        name: The Kafka client ID.
-        lane_for: Returns a task's lane, given its `handler` and `kind` fields.
         flushes: Delays a commit until the ledger has the outcomes of the committed tasks on disk.
-        failed: Called if the thread dies.
         wall_s: The clock by which tasks are due.
         watch: Reports when a tier is replaced, and receives the problems with Kafka.
-        is_refused: See `Routes`.
+        is_refused: See `Destinations`.
         is_replaced: See `DelayFlow`.
     """
 
     def __init__(
         self,
-        kafka: KafkaAccess | str,
-        prefix: str,
+        context: NodeContext,
         producer: TaskProducer,
-        ledger: KeyService,
         sink: DueTaskSink,
         *,
-        name: str,
-        lane_for: Callable[[str, str], str],
         flushes: FlushBarrier,
-        failed: Callable[[BaseException], None],
         wall_s: Callable[[], float] = time.time,
         watch: TopicWatch | None = None,
         is_refused: Callable[[str], bool] = lambda handler: False,
         is_replaced: Callable[[RecordId], bool] = lambda record: False,
     ) -> None:
-        self._ledger, self._sink, self._lane_for, self._flushes, self._wall_s = ledger, sink, lane_for, flushes, wall_s
+        kafka, prefix = context.settings.kafka_access, context.settings.prefix
+        self._ledger, self._lane_for = context.ledger, context.labels.lane_for
+        self._sink, self._flushes, self._wall_s = sink, flushes, wall_s
         self._watch = watch = watch or TopicWatch(kafka)
-        self._new_consumer = partial(TierConsumer, kafka, prefix, name, watch)
+        self._new_consumer = partial(TierConsumer, kafka, prefix, context.settings.name, watch)
         self._consumer, self._deleter = self._new_consumer(), RecordDeleter(kafka, watch.problems)
         self._tier_delays = delay_topics(prefix)
-        routes = Routes(
+        routes = Destinations(
             tasks=tasks_topic(prefix),
             queue=self._queue_of,
             tier=partial(delay_topic, prefix),
@@ -144,7 +135,7 @@ class Delayer:
             dead=lambda reason, value: (dead_topic(prefix), encode_dead(reason, value)),
             is_refused=is_refused,
         )
-        self._delay_flow = DelayFlow(routes, executed=ledger.executed, is_replaced=is_replaced)
+        self._delay_flow = DelayFlow(routes, executed=context.ledger.executed, is_replaced=is_replaced)
         self._offered = DueRuns()  # the tasks that were offered to the sink and have not come back
         self._truncation = TruncationDetector()
         self._clock = ClockWatch(wall_s(), time.monotonic())
@@ -168,13 +159,13 @@ class Delayer:
         self._pending_commit: _PendingCommit | None = None
         self._to_delete: dict[PartitionId, int] = {}  # committed offsets, below which Kafka may delete the records
         self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
-        self._thread = WatchedThread("delay", self._run, failed)
+        self._thread = WatchedThread("delay", self._run, context.failed)
         self.start, self.stop = self._thread.start, self._thread.stop
 
     @property
     def counters(self) -> dict[str, int]:
         """`near` is the number of tasks that wait in memory until they are due."""
-        return {**self._delay_flow.counters, "near": self._delay_flow.near}
+        return {"near": self._delay_flow.near}
 
     @property
     def trouble(self) -> str:

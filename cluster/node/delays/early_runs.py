@@ -17,6 +17,7 @@ import logging
 import time
 from collections.abc import Sequence
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.queues.unfinished_pages import NOT_DELAYED
@@ -47,7 +48,7 @@ class EarlyRuns:
         deadline = time.monotonic() + timeout_s
         unfinished = {key for key in keys if 0 < key < 2**63 and self._ledger.outcome(key) is None}
         records, is_search_complete = self._delays.records(unfinished, timeout_s / 2)
-        now_ms = time.time_ns() // 1_000_000
+        now_ms = wall_clock_ms()
         errors: dict[int, str] = {}
         copies: list[ToStore] = []
         for key in keys:

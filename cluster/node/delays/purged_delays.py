@@ -8,23 +8,20 @@ pass. It is then cancelled when it is due, or as soon as it blocks an order key 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 from contextlib import closing, suppress
 
 from pyroaring import BitMap64
 
 from quorate.cluster.node.delays.delay_lookup import FIND_S, DelayLookup
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
-from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history import TaskHistory
-from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.ordering.order_upkeep import OrderCursor
-from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
 from quorate.cluster.watched_thread import OnDemandThread
-from quorate.consensus import CancelKind, ClaimState, ConsensusError, KeyService
+from quorate.consensus import CancelKind, ClaimState, ConsensusError
 
 SPARED_KEYS_MAX = 1_000_000  # beyond this, the keys are forgotten, and those that still block are looked up again
 
@@ -34,25 +31,14 @@ _log = logging.getLogger(__name__)
 class PurgedDelays:
     """Does the next part of the work when `start_if_needed` is called. It uses a thread, because it reads from Kafka."""
 
-    def __init__(
-        self,
-        ledger: KeyService,
-        orders: OrderTable,
-        limits: LimitsInForce,
-        labels: ClusterLabels,
-        delays: DelayLookup,
-        delayed: DelayedTasks,
-        history: TaskHistory,
-        *,
-        failed: Callable[[BaseException], None],
-    ) -> None:
-        self._ledger, self._orders, self._limits = ledger, orders, limits
-        self._labels, self._delays, self._history = labels, delays, history
-        self._delayed, self._cursor = delayed, OrderCursor(orders)
+    def __init__(self, context: NodeContext, delays: DelayLookup, delayed: DelayedTasks, history: TaskHistory) -> None:
+        self._ledger, self._orders, self._limits = context.ledger, context.orders, context.limits
+        self._labels, self._delays, self._history = context.labels, delays, history
+        self._delayed, self._cursor = delayed, OrderCursor(context.orders)
         self._scanned_for: object = None  # the purges at the last pass over the tiers
-        self._rules, self._spared = limits.rules(), BitMap64()  # the keys that these rules do not purge
-        self._thread = OnDemandThread("purged-delays", self._cancel_next, failed)
-        self.stop = self._thread.stop
+        self._rules, self._spared = context.limits.rules(), BitMap64()  # the keys that these rules do not purge
+        self._thread = OnDemandThread("purged-delays", self._cancel_next, context.failed)
+        self.start, self.stop = self._thread.start, self._thread.stop
 
     def start_if_needed(self) -> None:
         """Call this about once a second."""

@@ -79,7 +79,7 @@ class Delivery:
     def start(self, records: RawRecords, now: float, wall_ms: int) -> int:
         """Deliver records or request their permits. Return for how many that was possible."""
         if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
-            return len(self._deliver(records, must_claim=False))
+            return len(self._deliver(records))
         records, keys, claims = self.admit(records, is_lending=False)
         queue, deferred, limited, seen = records.origin.queue, list[int](), list[int](), set[int]()
         free = self._hold_busy(records, keys)
@@ -115,7 +115,7 @@ class Delivery:
             count = granted if is_ours and may_run else 0
             self.put_back(records, count, now)
             free = records.only(self._hold_busy(records, keys[:count]))
-            permitted = set(self._deliver(free, must_claim=any(not need.limit.per for need in take.needs)))
+            permitted = set(self._deliver(free))
         for at, offset in enumerate(records.offsets[:granted]):
             if offset in permitted:
                 permits.issue(origin, offset, keys[at], take.costs[at], take.needs)
@@ -150,18 +150,17 @@ class Delivery:
             group = RecordGroup(origin.queue, offsets, records.keys[first:], records.values[first:])
             self._index.restore(origin, group, now)
 
-    def _deliver(self, records: RawRecords, *, must_claim: bool) -> Sequence[int]:
+    def _deliver(self, records: RawRecords) -> Sequence[int]:
         """Deliver the records that pass `admit`, and return their offsets."""
         records, _, claims = self.admit(records, is_lending=False)
-        self._send(records, claims, must_claim=must_claim)
+        self._send(records, claims, must_claim=False)
         return records.offsets
 
     def _send(self, records: RawRecords, claims: dict[int, Claim], *, must_claim: bool) -> None:
         """Deliver admitted records.
 
-        If a task that must run in order or under a concurrency limit kept running on a node that was cut off, another
-        node could start the next one too early. So it is *claimed*, and a node stops its claimed tasks if it loses its
-        lease.
+        If an ordered task kept running on a node that was cut off, another node could start its successor too early.
+        So it is *claimed*, and a node stops its claimed tasks if it loses its lease.
         """
         queue = records.origin.queue
         if records.offsets:

@@ -29,6 +29,7 @@ from quorate.cluster.node.dependencies.verdict import (
     rewritten,
 )
 from quorate.cluster.node.dispatch.delivery import Delivery
+from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Vanished
 from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
@@ -228,7 +229,5 @@ def _is_blocked(entry: _Entry) -> bool:
 
 
 def _dependencies_in(value: bytes) -> Dependencies | None:
-    try:
-        return dependencies_of(decode_envelope(value).options)
-    except RecordError:
-        return None
+    envelope = envelope_or_none(value)
+    return None if envelope is None else dependencies_of(envelope.options)

@@ -16,6 +16,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 
+from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.dispatch.instructions import Ledger
 from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Claim, ClaimState
@@ -124,6 +125,4 @@ class HeldRecords:
 
     def _uncount(self, entries: Sequence[Entry]) -> None:
         for origin, _ in entries:
-            self.counts[origin] -= 1
-            if not self.counts[origin]:
-                del self.counts[origin]
+            add_count(self.counts, origin, -1)

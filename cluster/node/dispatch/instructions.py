@@ -209,6 +209,10 @@ class NodeState(Protocol):
         """The table of the tasks that must run one after another."""
 
     @property
+    def predecessors(self) -> dict[int, int]:
+        """Maps each task that got its turn early to its predecessor, whose mark is not committed yet."""
+
+    @property
     def address(self) -> str:
         """The address by which the other nodes know this one."""
 

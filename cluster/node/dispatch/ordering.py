@@ -8,9 +8,11 @@ Suppose that an order is [7, 8, 9]:
 
 1. `Ordering.take` takes the three tasks' records from their queue. It returns 7 to be dispatched. 8 and 9 wait here,
    where they delay no other order.
-2. `Ordering.poll` frequently asks the ledger whether 7 has finished (`Ledger.executed`). Once it has, `poll` puts 8
-   back at the front of its queue. The tasks cannot overlap, even if the node that runs 7 was suspended, because the
-   ledger records 7 as finished only after every run of it has stopped.
+2. When the ledger records 7 as finished (`Ledger.executed`), `poll` puts 8 back at the front of its queue. The tasks
+   cannot overlap, even if the node that runs 7 was suspended, because 7 is marked only after every run has stopped.
+
+If 7 has run on this node, `pass_turns` puts 8 back as soon as the mark is about to be sent. The claim of 8 then shares
+the mark's ledger entry, and 8 is passed to the executor only once 7 is executed. Until then it cannot be lent.
 
 A submit adds its key to the order, writes the record to Kafka, and then *confirms* the key. Until then, the key is
 stored negated, as in [7, 8, -9], and its task may not start. `order_confirmation.py` takes over if the submit fails.
@@ -32,12 +34,13 @@ from functools import cache
 from itertools import compress
 from typing import NamedTuple
 
+from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, Propose
 from quorate.cluster.node.dispatch.order_confirmation import OrderConfirmation
 from quorate.cluster.node.ordering.burst_closing import BurstClosing
 from quorate.cluster.node.ordering.key_list import KeyList
-from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.ordering.task_order import OrderTable, Pair
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, keys_or_zeros
 from quorate.cluster.values.formats.log_record import RecordGroup
@@ -45,7 +48,8 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 LOOKAHEAD = 500  # records to take at a time while none of them may start
-POLL_MIN_S, POLL_MAX_S = 0.002, 0.05  # the poll interval grows while nothing changes
+POLL_S = 0.05  # the poll interval, unless a change in the ledger calls for an earlier poll
+NEWS_HEADS_MAX = 64  # with more heads, every change in the ledger counts as news
 # Each order with waiting records lengthens the poll interval, and more so if every poll must look up its head again.
 POLL_S_PER_ORDER = 2e-6
 POLL_S_PER_REFRESHED_ORDER = 5e-5
@@ -71,15 +75,17 @@ class Ordering:
 
     To `index`, these records look like dispatched ones: unfinished, but not in a queue. Their number is bounded by the
     size limit of `table`, the part of the ledger that stores the orders. A record's `origin` is its queue and
-    partition. Every `now` is a time on the monotonic clock.
+    partition. Every `now` is a time on the monotonic clock. `predecessors` is as in `NodeState`.
 
     Attributes:
         cached_bytes: The total size of the waiting records' values.
         closing: The bursts that are being closed.
     """
 
-    def __init__(self, index: Index, ledger: Ledger, table: OrderTable) -> None:
+    def __init__(self, index: Index, ledger: Ledger, table: OrderTable, predecessors: dict[int, int]) -> None:
         self._index, self._ledger, self._table = index, ledger, table
+        self._predecessors = predecessors
+        self._passed: set[int] = set()  # the keys in `predecessors` that have not been taken yet
         # The waiting records, by origin and then by offset, roughly oldest first.
         self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}
         self._locations: dict[int, list[tuple[RecordOrigin, int]]] = {}  # by key, each record's origin and offset
@@ -97,8 +103,8 @@ class Ordering:
         # By handler, an ordered set of the queues that could not close another burst.
         self._stalled: dict[str, dict[QueueId, None]] = {}
         self.is_superseded = table.bursts.is_superseded
-        self._changed_s = 0.0  # when an order last made progress; polls are most frequent just after that
-        self._next_poll_s = 0.0
+        self._has_news = False  # whether an order may have advanced since the last poll
+        self._earliest_poll_s = 0.0
         self._next_review_s = 0.0
         self.cached_bytes = 0
 
@@ -107,7 +113,7 @@ class Ordering:
 
     @property
     def next_poll_s(self) -> float | None:
-        return self._next_poll_s if self._locations else None
+        return self._earliest_poll_s + (0.0 if self._has_news else POLL_S) if self._locations else None
 
     def waiting_in(self, origin: RecordOrigin) -> tuple[int, int]:
         """Return how many records of one queue and partition wait here, and when the oldest was submitted."""
@@ -119,7 +125,15 @@ class Ordering:
         return [(queue, tasks) for queue, origins in self._closed.items() for tasks in origins.values()]
 
     def take(
-        self, queue: QueueId, count: int, bytes_max: int, now: float, wall_ms: int, *, closable: int | None = None
+        self,
+        queue: QueueId,
+        count: int,
+        bytes_max: int,
+        now: float,
+        wall_ms: int,
+        *,
+        closable: int | None = None,
+        is_lending: bool = False,
     ) -> RawRecords | None:
         """Take tasks like `Index.take`, but only those whose turn it is. The result may be empty.
 
@@ -131,12 +145,12 @@ class Ordering:
             return self._index.take(queue, count, bytes_max, now, wall_ms)
         closing_max = len(self.closing) + (count - self.closing.by_queue[queue] if closable is None else closable)
         if (records := self._take_closed(queue, count, bytes_max, now, wall_ms)) is not None:
-            return self._hold_back_non_heads(records, count, closing_max, now)
+            return self._hold_back_non_heads(records, count, closing_max, now, is_lending)
         closing = len(self.closing)
         for size in (count, LOOKAHEAD):  # if all of the first batch must wait, look further ahead
             if (batch := self._index.take(queue, size, bytes_max, now, wall_ms)) is None:
                 break
-            records = self._hold_back_non_heads(batch, count, closing_max, now)
+            records = self._hold_back_non_heads(batch, count, closing_max, now, is_lending)
             if records is None or records.offsets or len(self.closing) > closing:
                 break
         return records
@@ -147,9 +161,7 @@ class Ordering:
             return None
         origin, tasks = next(iter(origins.items()))
         records = self._index.take(queue, min(count, tasks), bytes_max, now, wall_ms, origin)
-        origins.subtract({origin: tasks if records is None else len(records.offsets)})
-        if not origins[origin]:
-            del origins[origin]
+        add_count(origins, origin, -(tasks if records is None else len(records.offsets)))
         if not origins:
             del self._closed[queue]
         return records
@@ -180,15 +192,38 @@ class Ordering:
         for origin in [origin for origin in self._records if origin.assignment == assignment]:
             self.remove(origin, list(self._records[origin]))
 
-    def poll_soon(self, now: float) -> None:
-        """Poll soon, because an ordered task has just finished on this node."""
-        self._changed_s = now
-        self._next_poll_s = min(self._next_poll_s, now + self._poll_cost_s())
+    def has_news(self) -> bool:
+        """Return whether a change in the ledger calls for a poll that was not due yet. Any thread may call this."""
+        if self._has_news or not self._locations:
+            return False
+        is_unknown = self._orders_to_refresh or len(self._heads) > NEWS_HEADS_MAX
+        if has_news := bool(is_unknown or any(self._ledger.executed(list(self._heads.values())))):
+            self.poll_soon()
+        return has_news
+
+    def poll_soon(self) -> None:
+        self._has_news = True
+
+    def pass_turns(self, finishing: Iterable[Pair], now: float) -> None:
+        """Requeue the successors of these tasks, which are given with their orders. Their marks are about to be sent."""
+        successors = []
+        for order, key in finishing:
+            if order in self._counts_by_order and self._head(listed := self._table.keys_of(order)) == key:
+                listed.delete(0, (listed.find(key) or 0) + 1)
+                if (successor := self._head(listed)) in self._locations:
+                    self._predecessors[successor] = key
+                    successors.append(successor)
+        self._passed.update(successors)
+        self._requeue(successors, now)
 
     def poll(self, now: float) -> list[Propose]:
         """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
         closes: list[Propose] = []
-        if now >= self._next_poll_s and self._locations:
+        if predecessors := self._predecessors:
+            for key in list(compress(predecessors, self._ledger.executed(list(predecessors.values())))):
+                del predecessors[key]
+                self._passed.discard(key)
+        if (due_s := self.next_poll_s) is not None and now >= due_s:
             self._requeue_heads(now)
             closes += map(Propose, self.closing.commands(now))
             if now >= self._next_review_s:
@@ -198,6 +233,7 @@ class Ordering:
         return closes + self._confirmation.poll(now)
 
     def _requeue_heads(self, now: float) -> None:
+        self._has_news = False
         if self._disruptions != (disruptions := self._table.disruptions):
             self._disruptions = disruptions
             self._orders_to_refresh.update(self._heads)  # a head that was lost with its topic never finishes
@@ -208,8 +244,12 @@ class Ordering:
             for origin, _ in self._locations[key]:
                 self._closed.setdefault(origin.queue, Counter())[origin] += 1
         self._end_failed_closings()
-        for origin, records in self._remove_keys([*heads, *self.closing.not_closing(self._orders_to_refresh)]).items():
-            self._changed_s = now
+        self._requeue([*heads, *self.closing.not_closing(self._orders_to_refresh)], now)
+        refreshed_s = POLL_S_PER_REFRESHED_ORDER * len(self._orders_to_refresh)
+        self._earliest_poll_s = now + POLL_S_PER_ORDER * len(self._heads) + refreshed_s
+
+    def _requeue(self, keys: Iterable[int], now: float) -> None:
+        for origin, records in self._remove_keys(keys).items():
             uncached_offsets = [offset for offset, record in records.items() if not record.value]
             self._index.give_back(origin, uncached_offsets)  # their values will be read from Kafka again
             cached_rows = sorted(
@@ -217,8 +257,6 @@ class Ordering:
             )
             if cached_rows:
                 self._index.restore(origin, RecordGroup(origin.queue, *zip(*cached_rows, strict=True)), now)
-        # Back off with the time since the last change, and poll less often the more orders there are.
-        self._next_poll_s = now + min(max(POLL_MIN_S, (now - self._changed_s) / 10), POLL_MAX_S) + self._poll_cost_s()
 
     def _end_failed_closings(self) -> None:
         """Give up the closings that the ledger will ignore, because of a newer submit, a cancellation or another task."""
@@ -233,10 +271,6 @@ class Ordering:
         if key in self.closing:
             self._index.woken |= self._stalled.pop(self.closing.end(key).handler, {})
 
-    def _poll_cost_s(self) -> float:
-        """Return the time to add to the poll interval, which grows with the work that a poll takes."""
-        return POLL_S_PER_ORDER * len(self._heads) + POLL_S_PER_REFRESHED_ORDER * len(self._orders_to_refresh)
-
     def _drop_finished(self, now: float) -> None:
         """Drop the records that are superseded, or whose tasks are already finished."""
         self._next_review_s = now + REVIEW_S + REVIEW_S_PER_RECORD * len(self._locations)
@@ -247,7 +281,9 @@ class Ordering:
             if superseded := [at for at, one in records.items() if self.is_superseded(one.key, one.revision)]:
                 self._index.complete(origin, list(self.remove(origin, superseded)))
 
-    def _hold_back_non_heads(self, records: RawRecords, count: int, closing_max: int, now: float) -> RawRecords | None:
+    def _hold_back_non_heads(
+        self, records: RawRecords, count: int, closing_max: int, now: float, is_lending: bool
+    ) -> RawRecords | None:
         """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering.
 
         The records beyond `count` are put back, and so are all from the first burst that exceeds `closing_max`.
@@ -271,7 +307,9 @@ class Ordering:
             if is_open and (self.is_superseded(key, revision) or self._ledger.executed([key])[0]):
                 finished_offsets.append(offset)
                 continue
-            if head == key and not is_open:
+            is_passed = key in self._passed and not is_lending and self._predecessors[key] == head
+            self._passed.discard(key)  # if the mark is refused, the task must not be claimed again and again
+            if (head == key or is_passed) and not is_open:
                 ready_positions.append(at)
                 continue
             if is_open and not head:
@@ -284,10 +322,10 @@ class Ordering:
             self._start_watching(order, head)
             if is_open:
                 closing.hold(order, key)
-                self.poll_soon(now)
+                self.poll_soon()
             elif key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
                 self._confirmation.notice((order, key), now)
-                self.poll_soon(now)
+                self.poll_soon()
         if finished_offsets:
             self._index.complete(origin, finished_offsets)
         count -= len(closing) - closing_before

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from quorate.cluster.node.counters import add_count
 from quorate.cluster.values.log.queues import OVERFLOW, QueueId
 
 UNSERVED_MAX = 400  # for each overflow
@@ -40,9 +41,7 @@ class UnservedTenants:
 
     def discard(self, queue: QueueId) -> None:
         if (overflow := self._overflows.pop(queue, None)) is not None:
-            self._counts[overflow] -= 1
-            if not self._counts[overflow]:
-                del self._counts[overflow]
+            add_count(self._counts, overflow, -1)
 
     def is_full(self, overflow: QueueId) -> bool:
         return self._counts[overflow] >= UNSERVED_MAX

@@ -27,6 +27,7 @@ from dataclasses import dataclass
 from pyroaring import BitMap64
 
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
+from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
 from quorate.cluster.node.dispatch.ordering import Ordering
@@ -35,7 +36,6 @@ from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.renamed_task import renamed
 from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros, revision_of
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.legacy_topics import is_legacy
@@ -322,7 +322,7 @@ class Sweep:
             # A superseded record of a debounced task must not cancel the task, even if a purge covers that record.
             if key in executed or self._ordering.is_superseded(key, revision_of(group.values[position])):
                 action = _REMOVE
-            elif self._is_busy(key) and not (key and _is_task(group.values[position])):
+            elif self._is_busy(key) and not (key and envelope_or_none(group.values[position])):
                 continue  # it is being dead-lettered without a mark, so a copy would be dead-lettered again
             elif not key:
                 action = _KEEP
@@ -383,17 +383,13 @@ class Sweep:
             self._held.add(subqueue.origin, key, offset)
 
     def _is_purged(self, queue: QueueId, value: bytes) -> bool:
-        try:
-            submitted_ms = decode_envelope(value).submitted_ms
-        except RecordError:
+        if (envelope := envelope_or_none(value)) is None:
             return False
-        return self._node.rules.is_purged(queue.handler, queue.lane, submitted_ms, queue.tenant)
+        return self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms, queue.tenant)
 
     def _action_for(self, queue: QueueId, value: bytes, claim: Claim | None, wall_ms: int) -> str:
         """Return the outcome with which to discard a task, `_RENAME` or `_KEEP`."""
-        try:
-            envelope = decode_envelope(value)
-        except RecordError:
+        if (envelope := envelope_or_none(value)) is None:
             return _KEEP
         if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms, queue.tenant):
             return Outcome.CANCELLED
@@ -418,14 +414,6 @@ class Sweep:
             )
         self.counters["parked_renamed"] += len(values)
         return [self.copy(subqueue.origin, group.offsets, group.keys, values)]
-
-
-def _is_task(value: bytes) -> bool:
-    try:
-        decode_envelope(value)
-    except RecordError:
-        return False
-    return True
 
 
 def may_have_run(claim: Claim | None) -> bool:

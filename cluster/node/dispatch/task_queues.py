@@ -39,7 +39,6 @@ from quorate.cluster.node.dispatch.instructions import (
     Instruction,
     Ledger,
     NodeState,
-    RequestPermits,
     Revoke,
     Slots,
     TierResult,
@@ -79,7 +78,7 @@ class TaskQueues:
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
         counters: Event counts by name.
-        has_finished_dependency: Returns whether a dependent may be able to start. Any thread may call it.
+        pass_turns: Lets the successors of ordered tasks be claimed, given those whose marks are about to be sent.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
     """
 
@@ -89,7 +88,7 @@ class TaskQueues:
         self._held = HeldRecords(ledger)  # the records that are held outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
-        self._ordering = Ordering(self._index, ledger, node.orders)
+        self._ordering = Ordering(self._index, ledger, node.orders, node.predecessors)
         self._holds = holds = Holds(self._index, self._borrower, self._ordering, ledger, node)
         self._limiting, self._in_flight, self._may_run = holds.limiting, holds.in_flight, holds.may_run
         self._dispatcher = Dispatcher(self._limiting.has_tasks)
@@ -105,7 +104,7 @@ class TaskQueues:
             self._index, self._held, self._borrower, self._lender, holds, self._sweep, ledger, node
         )
         self._dependents = Dependents(self._index, self._delivery, self._sweep, ledger, node)
-        self.has_finished_dependency = self._dependents.has_news
+        self.pass_turns = self._ordering.pass_turns
         self._out = self._delivery.out
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()
@@ -135,6 +134,10 @@ class TaskQueues:
     def reasons(self, queue: QueueId, wall_ms: int) -> list[Reason]:
         """Return why this node would not start a task of the queue now. The task may be in any node's partition."""
         return self._holds.explain(queue, wall_ms)
+
+    def has_news(self) -> bool:
+        """Return whether a change in the ledger may let a successor or a dependent start. Any thread may call this."""
+        return self._ordering.has_news() or self._dependents.has_news()
 
     def has_candidates(self) -> bool:
         """Return whether `dispatch` may find anything to do."""
@@ -222,7 +225,7 @@ class TaskQueues:
         self._delivery.leave_flight(origin, offsets)
         self._delivery.settle(origin, offsets, is_finished=True)
         if origin.queue.ordered:
-            self._ordering.poll_soon(self._now)  # the next task in the order may be able to start now
+            self._ordering.poll_soon()  # the next task in the order may be able to start now
         return self._take_instructions()
 
     def give_back(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
@@ -324,8 +327,8 @@ class TaskQueues:
         self._wake()
         # Offer first. Withholding a tenant's queue takes a place in a line, and makes room for the overflow's tenants.
         offers = self._lender.offer(now, wall_ms, may_lend=is_connected)
-        if (request := self._limiting.account.next_command(now, wall_ms)) is not None:
-            out.append(RequestPermits(*request))
+        if (request := self._limiting.next_command(now, wall_ms)) is not None:
+            out.append(request)
         out += self._upkeep.progress(now)
         out += self._rereads.plan(now, may_sweep=is_connected and self._delivery.has_room)
         out += self._borrower.report(now) + offers
@@ -417,7 +420,8 @@ class TaskQueues:
     def _lend(self, peer: str, ask: loans.Ask, *, may_lend: bool, may_wait: bool = True) -> None:
         count = min(ask.tasks, LOAN_TASKS_MAX)
         keys: Sequence[int] = ()
-        records = self._ordering.take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
+        take = partial(self._ordering.take, is_lending=True)
+        records = take(ask.queue, count, LOAN_BYTES, self._now, self._wall_ms) if may_lend else None
         if records is not None:
             records, keys, _ = self._delivery.admit(records, is_lending=True)
             self._delivery.count_suspects(records)
@@ -493,6 +497,9 @@ class TaskQueues:
             self.counters["borrowed"] += self._delivery.start(fetched_records, self._now, self._wall_ms)
 
     def _take_instructions(self) -> list[Instruction]:
+        while reused := self._limiting.account.reused:
+            take = reused.pop(0)
+            self._delivery.start_granted(take, len(take.costs), self._now, may_run=True)
         out = self._out.copy()
         self._out.clear()
         return out

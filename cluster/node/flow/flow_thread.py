@@ -29,6 +29,7 @@ from typing import Any, Protocol, assert_never
 
 from pyroaring import BitMap64
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
@@ -50,8 +51,17 @@ from quorate.cluster.node.dispatch.instructions import (
 )
 from quorate.cluster.node.dispatch.loan_messages import Awaited, encode_message
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
-from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox, Item, PeerMessage, PermitsAnswer, Running, Signal
-from quorate.cluster.node.flow.node_state import WAITING_STATES, FlowContext
+from quorate.cluster.node.flow.inbox import (
+    CostCorrections,
+    DoneKeys,
+    FlowInbox,
+    Item,
+    PeerMessage,
+    PermitsAnswer,
+    Running,
+    Signal,
+)
+from quorate.cluster.node.flow.node_state import WAITING_STATES, NodeContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.instructions import Complete
@@ -66,6 +76,7 @@ from quorate.executor import ExecutorError, Outcome, Status
 TICK_S = 0.05  # the longest sleep between turns while tasks are waiting or in flight
 IDLE_TICK_S = 0.25  # the longest sleep otherwise
 DRAIN_POLL_S = 0.02
+STOP_S = 5.0
 WAITERS_EXPECTED_S = 30.0  # how long `has_waiters` stays true after `note_waiter`
 HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
 # The counters of `TaskQueues`, listed here so that they are reported even while they are 0. "Parked" refers to a
@@ -107,16 +118,14 @@ class FlowThread:
 
     def __init__(
         self,
-        context: FlowContext,
+        context: NodeContext,
         scanner: LogScanner,
         producer: TaskProducer,
         inbox: FlowInbox,
-        history_buffer: HistoryBuffer,
-        *,
-        failed: Callable[[BaseException], None],
+        history: HistoryBuffer,
     ) -> None:
         self._context, self._scanner, self._inbox = context, scanner, inbox
-        self._tasks = tasks = TasksInFlight(context, producer, inbox, history_buffer)
+        self._tasks = tasks = TasksInFlight(context, producer, inbox, history)
         cache_bytes = context.settings.cache_mb << 20
         first_loan = secrets.randbits(60)  # requests to borrow tasks are numbered from here, uniquely per process
         self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=first_loan)
@@ -135,10 +144,12 @@ class FlowThread:
         self.waiting: Mapping[tuple[str, str], int] = {}
         self._permits = tasks.state.permits
         context.permits.on_change = lambda: inbox.wake() if self._queues.waits_for_limits else None
+        inbox.can_wait = tasks.can_wait
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
         self._next_publish_at = self._waiters_expected_until = 0.0  # monotonic times
-        self._thread = WatchedThread("flow", self._run, failed)
+        self._thread = WatchedThread("flow", self._run, context.failed, inbox.wake, STOP_S)
+        self.stop = self._thread.stop
 
     def start(self, delayer: DueSource, connection: LeaderContact) -> None:
         self._delayer, self._connection = delayer, connection
@@ -164,7 +175,7 @@ class FlowThread:
         """Note that a caller waits for these tasks. They are not gathered, and for a while no mark is held back."""
         now = time.monotonic()
         self._waiters_expected_until = now + WAITERS_EXPECTED_S
-        if self._tasks.gathering.note_wait(keys, now):
+        if self._tasks.gathering.note_wait(keys, now) or self._inbox.has_unhurried:
             self._inbox.wake()
 
     def follow_dead_letters(self, is_discarded: Callable[[int], bool]) -> None:
@@ -172,8 +183,8 @@ class FlowThread:
         self._tasks.state.is_discarded = is_discarded
 
     def ledger_changed(self) -> None:
-        """Take a turn if a task has finished that a dependent waits for."""
-        if self._queues.has_finished_dependency():
+        """Take a turn if a task has finished that a successor or a dependent waits for."""
+        if self._queues.has_news():
             self._inbox.wake()
 
     def offer_due(self, records: RawRecords) -> None:
@@ -197,7 +208,7 @@ class FlowThread:
         with self._turn_lock:
             if (state := self._tasks.life.state(key)) in WAITING_STATES:
                 return [WAITING_STATES[state]]
-            return self._queues.reasons(queue, time.time_ns() // 1_000_000)
+            return self._queues.reasons(queue, wall_clock_ms())
 
     def stop_running(self) -> None:
         """Offer nothing more to the executor. Call this before the executor stops."""
@@ -211,11 +222,6 @@ class FlowThread:
             time.sleep(DRAIN_POLL_S)
         return not len(self._tasks)
 
-    def stop(self, timeout_s: float = 5.0) -> None:
-        self._thread.stopping.set()
-        self._inbox.wake()
-        self._thread.stop(timeout_s)
-
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
             now = time.monotonic()
@@ -224,8 +230,8 @@ class FlowThread:
             wait_s = self._queues.wait_s(now, wait_s, self._may_start())
             wait_s = self._tasks.wait_s(now, wait_s)
             items = self._inbox.take(wait_s)
-            with self._turn_lock:
-                self._turn(items, time.monotonic(), time.time_ns() // 1_000_000)
+            with self._turn_lock, self._context.ledger.batched():
+                self._turn(items, time.monotonic(), wall_clock_ms())
 
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
         """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""
@@ -241,6 +247,8 @@ class FlowThread:
         for copy, positions in self._copies.stored(now):
             queues.copied(copy, positions)
         self._copies.send_again(now)
+        if finishing := tasks.receive(now):
+            queues.pass_turns(finishing, now)
         self._report_settled(now)
         if self._may_start() and queues.has_candidates():
             free_bytes = HELD_BYTES_MAX - tasks.life.held_bytes.total()
@@ -272,6 +280,9 @@ class FlowThread:
                 if self._permits:
                     self._permits.ran(((one.key, one.wall_s) for one in item if _may_have_started(one)), wall_ms)
                 tasks.ended(item, now)
+            case CostCorrections(costs=costs):
+                for key, cost in costs:
+                    self._permits.correct(key, cost, may_refund=not self._context.others.older_than("0.5"))
             case Running(tasks=running):
                 self._permits.running(running, wall_ms)
             case PermitsAnswer(number=number, granted=granted):

@@ -3,6 +3,9 @@
 Ordinary tasks finish one at a time. Each would otherwise cost a write to Kafka, a fetch by every voter, a mark, and a
 report to its lender. To the task's state machine, a gathered success is just a run that took a little longer.
 
+While the executor has enough queued tasks, such a success does not even wake the flow thread. The next turn then takes
+several tasks, which share one loan and one claim.
+
 A caller can wait on any node, so a node announces the keys of its waits. Most waits end within milliseconds, and are
 not worth a message. Recently stored tasks are therefore never gathered, which leaves time for the announcement.
 """
@@ -26,7 +29,7 @@ AWAITED_MAX = 20_000  # beyond this, the oldest keys are forgotten
 
 
 class Gathering:
-    """The gathered successes of one node. Any thread may call `note_wait`, and the flow thread everything else.
+    """The gathered successes of one node. Any thread may call `note_wait`.
 
     Attributes:
         outcomes: The gathered successes, by key.
@@ -41,7 +44,7 @@ class Gathering:
         self._awaited_until: dict[int, float] = {}  # oldest first
 
     def note_wait(self, keys: Sequence[int], now: float) -> bool:
-        """Record that a caller waits on this node, and return whether one of its tasks is gathered here."""
+        """Record that a caller waits on this node, and return whether one of its tasks is gathered already."""
         keys = keys[-KEYS_PER_WAIT:]
         self._new_waits.append((now, keys))
         return any(key in self.outcomes for key in keys)
@@ -68,7 +71,7 @@ class Gathering:
         return [key for key, is_done in zip(keys, executed(keys), strict=True) if not is_done] if keys else keys
 
     def can_wait(self, record: Record, now: float) -> bool:
-        """Return whether a task's success may be gathered, unless it has a permit.
+        """Return whether a task's success may be gathered. Any thread may call this.
 
         A dependent is often a link of a chain, so a successor may be waiting. A crash in the meantime would report
         an at-most-once task as abandoned, although it has succeeded.
@@ -80,9 +83,10 @@ class Gathering:
             and record.task.key not in self._awaited_until
         )
 
-    def add(self, outcomes: Iterable[Outcome], now: float) -> None:
+    def add(self, outcomes: Iterable[Outcome], ended_s: float) -> None:
+        """Gather successes that ended at `ended_s` or later."""
         self.outcomes.update((outcome.key, outcome) for outcome in outcomes)
-        self.due_s = now if len(self.outcomes) >= GATHERED_MAX else min(self.due_s, now + GATHER_S)
+        self.due_s = ended_s if len(self.outcomes) >= GATHERED_MAX else min(self.due_s, ended_s + GATHER_S)
 
     def take(self) -> list[Outcome]:
         """Remove and return the gathered successes."""

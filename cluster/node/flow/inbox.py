@@ -13,12 +13,13 @@ from __future__ import annotations
 
 import enum
 import queue
-from collections.abc import Mapping
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from quorate.cluster.values.log.log_events import LogEvent, Scanned
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
-from quorate.executor import Outcome
+from quorate.executor import Outcome, Status
 from quorate.executor.internal_api import RunningTask
 
 ITEMS_MAX = 1000  # per call of `take`
@@ -35,6 +36,12 @@ class DoneKeys(NamedTuple):
 
     keys: list[int]
     run_s: Mapping[int, float]
+
+
+class CostCorrections(NamedTuple):
+    """The real costs that running tasks have reported, with their keys."""
+
+    costs: list[tuple[int, int]]
 
 
 class PeerMessage(NamedTuple):
@@ -60,6 +67,7 @@ Item = (
     | RecordOrigin  # withdraws the due tasks that were offered from this partition: start no more of them
     | list[Outcome]  # from the executor
     | DoneKeys  # from the executor
+    | CostCorrections  # from the executor
     | Running  # from the executor, on request
     | PermitsAnswer
     | Signal
@@ -69,14 +77,21 @@ Item = (
 class FlowInbox:
     """An unbounded queue. Only the log scanner is throttled: it reads no more from Kafka while `has_room` is false.
 
-    The flow thread sets `is_index_full` while its index uses too much memory, which also pauses the scanner.
+    The flow thread sets `is_index_full` while its index uses too much memory, which also pauses the scanner. It
+    sets `can_wait` to a function that says whether the successes of these keys can wait for its next turn.
     """
 
     def __init__(self) -> None:
         self._items: queue.SimpleQueue[Item] = queue.SimpleQueue()
         self._run_s: Mapping[int, float] = {}  # run times for the next call of `done`
         self._scans_put = self._scans_taken = 0  # each is written by one thread
+        self._unhurried: deque[Item] = deque()  # the successes that have not woken the flow thread
+        self.can_wait: Callable[[Sequence[int]], bool] = lambda keys: False
         self.is_index_full = False
+
+    @property
+    def has_unhurried(self) -> bool:
+        return bool(self._unhurried)
 
     def put(self, event: Item) -> None:
         if type(event) is Scanned:
@@ -93,7 +108,14 @@ class FlowInbox:
     def done(self, keys: list[int]) -> None:
         """Report the tasks that returned None, with the run times from `ran`."""
         run_s, self._run_s = self._run_s, {}
-        self._items.put(DoneKeys(keys, run_s))
+        (self._unhurried.append if self.can_wait(keys) else self.put)(DoneKeys(keys, run_s))
+
+    def ended(self, outcomes: list[Outcome]) -> None:
+        """Report all other outcomes."""
+        (self._unhurried.append if self.can_wait(successes_of(outcomes)) else self.put)(outcomes)
+
+    def corrected(self, costs: list[tuple[int, int]]) -> None:
+        self.put(CostCorrections(costs))
 
     def wake(self) -> None:
         self._items.put(Signal.WAKE)
@@ -108,4 +130,12 @@ class FlowInbox:
         except queue.Empty:
             pass
         self._scans_taken += sum(type(item) is Scanned for item in items)
+        if self._unhurried:  # they go last, because an earlier item may concern their runs
+            items += [self._unhurried.popleft() for _ in range(len(self._unhurried))]
         return items
+
+
+def successes_of(outcomes: Sequence[Outcome]) -> list[int]:
+    """Return the keys of the outcomes if all of them are successful runs, and otherwise none."""
+    are_successes = all(each.status is Status.DONE and each.checked is None for each in outcomes)
+    return [each.key for each in outcomes] if are_successes else []

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from typing import Protocol
 
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dispatch.instructions import AssignmentId
@@ -28,6 +28,7 @@ from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.watched_thread import Failed
 from quorate.consensus import KeyService
 from quorate.executor import Batch, Capacity, Executor, Guarantee, HandlerError, Limit
 from quorate.executor.internal_api import misfit
@@ -40,9 +41,8 @@ WAITING_STATES = {
 }
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class FlowContext:
-    """The parts of a node that the flow thread works with.
+class NodeContext(Protocol):
+    """The parts of a node that most other parts work with. `LocalParts` constructs them.
 
     Attributes:
         ledger: This node's access to the ledger.
@@ -52,6 +52,7 @@ class FlowContext:
         cancels: The pending cancellations.
         orders: The order of tasks that share an order key.
         permits: The usage of the named limits.
+        failed: Called with the exception if a thread dies.
     """
 
     settings: NodeSettings
@@ -63,6 +64,7 @@ class FlowContext:
     cancels: CancelsTable
     orders: OrderTable
     permits: PermitsTable
+    failed: Failed
 
 
 class LiveNodeState:
@@ -73,12 +75,13 @@ class LiveNodeState:
         is_discarded: Returns whether an operator has discarded a dead task.
     """
 
-    def __init__(self, context: FlowContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
+    def __init__(self, context: NodeContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
         self._context, self._handlers, self._terms = context, context.executor.handlers, terms
         self.in_flight, self.orders, self.permits = life, context.orders, permits
         self.held_bytes: Mapping[str, int] = life.held_bytes
         self.address, self.name = context.settings.listen, context.settings.name
         self.is_drained = self.is_connected = False
+        self.predecessors: dict[int, int] = {}
         self.checked_at: dict[int, float] = {}
         self.is_discarded: Callable[[int], bool] = lambda key: False
 

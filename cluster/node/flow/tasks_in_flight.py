@@ -3,7 +3,7 @@
 `TaskLife` decides each task's steps, and `LifeDriver` makes its calls to the ledger and Kafka. `TasksInFlight` passes
 dispatched records and cancellations to them, and offers the tasks that may start to the executor.
 
-Only the flow thread changes this state. It calls `turn` once per pass of its loop.
+Only the flow thread changes this state. In each pass of its loop, it calls `receive`, dispatches, and calls `turn`.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.cancels.cancel_reporter import CancelReporter
 from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.flow.gathering import GATHERED_MAX, Gathering
-from quorate.cluster.node.flow.inbox import FlowInbox
-from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
+from quorate.cluster.node.flow.inbox import FlowInbox, successes_of
+from quorate.cluster.node.flow.node_state import LiveNodeState, NodeContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.events import CancelsChanged, PermitsGranted, Revoked, Stopping
 from quorate.cluster.node.lifecycle.instructions import ReturnPermits
@@ -30,6 +30,7 @@ from quorate.cluster.node.lifecycle.record_classifier import Arrival, RecordClas
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.limits.operator_rules import OperatorRules
+from quorate.cluster.node.ordering.task_order import Pair
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.node.retries.retry_record import RetryPlanner
@@ -46,7 +47,7 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the state machine to the executor, the ledger and Kafka.
 
-    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin` and `keys`.
+    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin`, `keys` and `can_wait`.
 
     Attributes:
         life: The state machine.
@@ -58,10 +59,10 @@ class TasksInFlight:
     """
 
     def __init__(
-        self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
+        self, context: NodeContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
     ) -> None:
         settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
-        self._executor = executor
+        self._executor, self._ledger = executor, ledger
         permits = TaskPermits(Account(context.permits))
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
         self.life = TaskLife(permits)
@@ -86,6 +87,7 @@ class TasksInFlight:
         self.gathering = Gathering()
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_executor_full = False
+        self._received_s = 0.0  # at the last `receive`; the outcomes in the next turn are no older
         self._offered_under: OperatorRules | None = None  # the rules at the last `_offer`
 
     def __len__(self) -> int:
@@ -146,25 +148,32 @@ class TasksInFlight:
         """Handle runs that returned None. `run_s` has the run times of those that took a millisecond or more."""
         self._cancels.ended(keys)
         if self._can_gather(keys, now):
-            self.gathering.add((Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys), now)
+            self.gathering.add(
+                (Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys), self._received_s
+            )
         else:
             self._driver.succeeded(keys, run_s, now)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
         """Handle any other outcomes of runs and checks."""
         self._cancels.ended(outcome.key for outcome in outcomes if outcome.status is not Status.RETURNED)
-        successes = [each.key for each in outcomes if each.status is Status.DONE and each.checked is None]
-        if len(successes) == len(outcomes) and self._can_gather(successes, now):
-            self.gathering.add(outcomes, now)
+        if self._can_gather(successes_of(outcomes), now):
+            self.gathering.add(outcomes, self._received_s)
         else:
             self._driver.ended(outcomes, now)
 
+    def can_wait(self, keys: Sequence[int]) -> bool:
+        """Return whether these successes can wait for the next turn, without holding up a permit or a worker."""
+        if not self._can_gather(keys, self._received_s) or any(map(self.state.permits.__contains__, keys)):
+            return False
+        capacity, tasks = self._executor.capacity(), (each.task for each in filter(None, map(self.life.record, keys)))
+        return all(capacity.is_stocked(*name) for name in {(task.handler, task.kind) for task in tasks})
+
     def _can_gather(self, keys: Sequence[int], now: float) -> bool:
-        """Return whether nothing is waiting for these successes: no caller, successor, limit or cancellation."""
+        """Return whether nothing is waiting for these successes: no caller, successor or cancellation."""
         return 0 < len(keys) < GATHERED_MAX and all(
             (record := self.life.record(key)) is not None
             and self.gathering.can_wait(record, now)
-            and key not in self.state.permits
             and not self._cancels.is_cancelled(key)
             for key in keys
         )
@@ -210,8 +219,18 @@ class TasksInFlight:
         self._release_gathered(now)
         self._driver.handle(Stopping(), now)
 
+    def receive(self, now: float) -> list[Pair]:
+        """Process the answers of Kafka and the ledger. Return the orders and keys of the ordered tasks to be marked."""
+        self._received_s = now
+        self._driver.receive(now)
+        if not (marking := self._driver.marking):
+            return []
+        self._driver.marking = []
+        records = filter(None, (self.life.record(key) for key, _ in marking))
+        return [(decode_envelope(each.value).order, each.task.key) for each in records if each.origin.queue.ordered]
+
     def turn(self, now: float, *, has_mark_waiters: bool, has_backlog: bool) -> None:
-        """Process the answers of Kafka and the ledger, send new calls, and offer the tasks that may start.
+        """Send new calls, and offer the tasks that may start.
 
         `has_mark_waiters` says whether anything may be waiting for a mark, such as a client that wants a result.
         `has_backlog` says whether more tasks are waiting to start on this node.
@@ -219,7 +238,7 @@ class TasksInFlight:
         is_last = not has_backlog and len(self.gathering.outcomes) >= len(self.life)  # no further success can join
         if now >= self.gathering.due_s or is_last or self.is_stopping:
             self._release_gathered(now)
-        self._driver.turn(now, has_mark_waiters=has_mark_waiters or self.is_stopping)
+        self._driver.send(now, has_mark_waiters=has_mark_waiters or self.is_stopping)
         self._offer(now)
         self._cancels.turn(now)
         self._driver.failures.turn(now, is_stopping=self.is_stopping)
@@ -251,6 +270,8 @@ class TasksInFlight:
         claimed, returned = self._last_look(claimed, rules)
         runs, also_returned = self._last_look(unclaimed, rules if has_new_rules else None)
         returned += also_returned
+        if self.state.predecessors and not self.is_stopping:
+            claimed = self._hold_back_successors(claimed, returned)
         checked_at, self.state.checked_at = self.state.checked_at, {}
         runs = (
             claimed
@@ -300,6 +321,20 @@ class TasksInFlight:
             not rules.is_plain(queue.handler, queue.tenant)
             and rules.is_purged(queue.handler, queue.lane, decode_envelope(record.value).submitted_ms, queue.tenant)
         )
+
+    def _hold_back_successors(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
+        """Return the tasks without those whose predecessor is unfinished.
+
+        Such a task waits in `_pending` while the predecessor is being marked, and is otherwise appended to `returned`.
+        """
+        ready: list[Task] = []
+        for task in runs:
+            predecessor = self.state.predecessors.get(task.key)
+            if predecessor is None or self._ledger.executed([predecessor])[0]:
+                ready.append(task)
+            else:
+                (self._pending if self.life.state(predecessor) is State.MARKING else returned).append(task)
+        return ready
 
     def _hold_back_checked_tasks(
         self, runs: Sequence[Task], returned: list[Task], checked_at: Mapping[int, float], now: float

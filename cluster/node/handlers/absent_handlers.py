@@ -13,6 +13,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.executor import Handler
 
 FILE_NAME = "remote-handlers.json"
@@ -49,9 +50,8 @@ class AbsentHandlers:
         self.day_by_handler = {name: day for name, day in recent.items() if name not in loaded}
         known = {**self.day_by_handler, **{name: today for name, handler in loaded.items() if handler.source.is_remote}}
         if known != self._stored:
-            self._stored, temporary = known, self._path.with_suffix(".new")
+            self._stored = known
             try:
-                temporary.write_text(json.dumps(known), encoding="utf-8")
-                temporary.replace(self._path)
+                replace_file(self._path, json.dumps(known).encode())
             except OSError as error:
                 _log.warning("remote_handlers_not_stored path=%s why=%s", self._path, error)

@@ -8,13 +8,14 @@ when it is enabled again.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import HandlersView, SourceView
+from quorate.cluster.watched_thread import Failed
 from quorate.consensus import TlsFiles
 from quorate.executor import (
     Executor,
@@ -46,7 +47,7 @@ class NodeHandlers:
     `failed` is called with the exception if the thread that watches the plugin directory crashes.
     """
 
-    def __init__(self, settings: NodeSettings, executor: Executor, *, failed: Callable[[BaseException], None]) -> None:
+    def __init__(self, settings: NodeSettings, executor: Executor, *, failed: Failed) -> None:
         self._name, self._settings, self._executor = settings.name, settings, executor
         self._guarantee = Guarantee(settings.guarantee)
         self._lock = threading.Lock()
@@ -84,13 +85,10 @@ class NodeHandlers:
             return
         from quorate.executor.rpc import Access, read_token  # imported only if remote workers are used
 
-        tls = None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen)
-        access = Access(
-            ca=None if tls is None else tls.ca,
-            certificate=None if tls is None else tls.certificate,
-            key=None if tls is None else tls.key,
-            token=read_token(settings.workers_token_file),
-        )
+        access = Access(token=read_token(settings.workers_token_file))
+        if settings.tls_dir is not None:
+            tls = TlsFiles.of_node(settings.tls_dir, settings.listen)
+            access = replace(access, ca=tls.ca, certificate=tls.certificate, key=tls.key)
         self._executor.listen(
             settings.bound(settings.workers_listen),
             access,

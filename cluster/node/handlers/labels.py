@@ -15,12 +15,12 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from quorate.cluster.node.handlers.label_changes import labels_to_replicate
 from quorate.cluster.node.handlers.labels_table import LabelsTable, Rows, forget, learn, reported_by, routing_labels
 from quorate.cluster.values.log.topics import lane_of
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import Failed, WatchedThread
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
 from quorate.executor import Executor, Handler, Label, Lane
 
@@ -38,7 +38,7 @@ class ClusterLabels:
     `node` is this node's peer address. `failed` is called with the exception if the thread dies.
     """
 
-    def __init__(self, node: str, *, failed: Callable[[BaseException], None]) -> None:
+    def __init__(self, node: str, *, failed: Failed) -> None:
         self._has_changed = threading.Event()
         self.table = LabelsTable(self._has_changed.set)
         self._node = node
@@ -46,16 +46,14 @@ class ClusterLabels:
         self._routing: list[Label] = []  # the merged labels that the executor was last given
         self._applied_rows: Rows | None = None  # the table's rows when they were last merged
         self._handlers: Mapping[str, Handler] = {}
-        self._thread = WatchedThread("labels", self._run, failed)
+        self._thread = WatchedThread(
+            "labels", self._run, failed, self._has_changed.set, COMMAND_TIMEOUT_S + PROPOSE_EVERY_S
+        )
+        self.stop = self._thread.stop
 
     def start(self, ledger: KeyService, executor: Executor) -> None:
         self._ledger, self._executor, self._handlers = ledger, executor, executor.handlers
         self._thread.start()
-
-    def stop(self) -> None:
-        self._thread.stopping.set()
-        self._has_changed.set()
-        self._thread.stop(COMMAND_TIMEOUT_S + PROPOSE_EVERY_S)
 
     def lane_for(self, handler: str, kind: str) -> Lane:
         """Return a task's lane: the declared one, else the learned one, else the default for the handler's type."""
@@ -88,14 +86,8 @@ class ClusterLabels:
         for label in routing:
             before = self._lanes.get((label.handler, label.kind))
             if before is not label.lane:
-                _log.info(
-                    "routing_label handler=%s kind=%s lane=%s before=%s why=%s",
-                    label.handler,
-                    label.kind,
-                    label.lane,
-                    before,
-                    label.why,
-                )
+                values = label.handler, label.kind, label.lane, before, label.why
+                _log.info("routing_label handler=%s kind=%s lane=%s before=%s why=%s", *values)
         self._routing = routing
         self._lanes = {(label.handler, label.kind): label.lane for label in routing}
         self._executor.tell(routing)

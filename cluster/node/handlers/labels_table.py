@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
@@ -147,11 +148,8 @@ def _routing_label(labels: Sequence[Label]) -> Label:
     if len(chosen) == 1:
         return most_sampled
     weights = [max(label.samples, 1) for label in chosen]
-    return Label(
-        handler=most_sampled.handler,
-        kind=most_sampled.kind,
-        lane=lane,
-        why=most_sampled.why,
+    return replace(
+        most_sampled,
         mean_s=_weighted_mean([label.mean_s for label in chosen], weights),
         p95_s=max(label.p95_s for label in chosen),
         cpu_s=_weighted_mean([label.cpu_s for label in chosen], weights),

@@ -14,6 +14,7 @@ import logging
 import threading
 import time
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.writing.delivery_reports import Answer
@@ -32,54 +33,50 @@ PAGE_RUNS_MAX = 500
 _log = logging.getLogger(__name__)
 
 
+@dataclass(eq=False)
 class TaskHistory:
     """The run history, if `is_kept` enables it. Thread-safe. Call `store` once a second and after the last run."""
 
-    def __init__(
-        self,
-        kafka: KafkaAccess | str,
-        prefix: str,
-        producer: TaskProducer,
-        history_buffer: HistoryBuffer,
-        *,
-        node: str,
-        is_kept: bool,
-    ) -> None:
-        self._kafka, self._topic, self._producer = kafka, history_topic(prefix), producer
-        self._history_buffer = history_buffer
-        self._node, self._is_enabled = node, is_kept
-        self._store_lock = threading.Lock()
+    kafka: KafkaAccess | str
+    prefix: str
+    producer: TaskProducer
+    history_buffer: HistoryBuffer
+    node: str
+    is_kept: bool
+
+    def __post_init__(self) -> None:
+        self._topic, self._store_lock = history_topic(self.prefix), threading.Lock()
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
         """Write to Kafka the runs that have ended since the last call."""
         with self._store_lock:
-            runs, left_out = self._history_buffer.take()
+            runs, left_out = self.history_buffer.take()
             self.counters["history_runs"] += len(runs)
             self.counters["history_left_out"] += left_out
-        for block in encode_blocks(self._node, runs, left_out):
-            self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
+        for block in encode_blocks(self.node, runs, left_out):
+            self.producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:
         """Record that the tasks with these keys were cancelled, without waiting for the next periodic `store`.
 
         If the Raft state is lost, it is rebuilt from Kafka, where the history is the only trace of a cancellation.
         """
-        self._history_buffer.record_cancelled(keys)
+        self.history_buffer.record_cancelled(keys)
         self.store()
 
     def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
         validate_filter(run_filter)
         position = parse_cursor(cursor)
-        if not self._is_enabled:
+        if not self.is_kept:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
         deadline = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
         cursor_offset, rows_left = position or (None, 0)
         # Read the blocks below this offset, or all if it is None. Include the cursor's block if it has runs left.
         stop_offset = cursor_offset + 1 if cursor_offset is not None and rows_left else cursor_offset
-        with TopicSlice(self._kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+        with TopicSlice(self.kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
             log_start, log_end = topic.ends.get(PARTITION, (0, 0))
             oldest_searched = log_end if stop_offset is None else min(stop_offset, log_end)
             has_more = False

@@ -11,13 +11,13 @@ dead-lettered.
 
 from __future__ import annotations
 
-import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from itertools import islice, repeat
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.retries.retry_record import cut
-from quorate.cluster.values.formats.envelope import Envelope, decode_columns, decode_envelope
+from quorate.cluster.values.formats.envelope import Envelope, decode_columns, decode_envelope, tenant_id_of
 from quorate.cluster.values.formats.history_block import ERROR_BYTES_MAX, EndedRun, RunState
 from quorate.cluster.values.log.delay_tiers import due_ms
 
@@ -66,9 +66,7 @@ class RunSampler:
 class HistoryBuffer:
     """The buffer of finished runs. If `is_enabled` is false, it records nothing. `now_ms` is the wall clock."""
 
-    def __init__(
-        self, *, is_enabled: bool = True, now_ms: Callable[[], int] = lambda: time.time_ns() // 1_000_000
-    ) -> None:
+    def __init__(self, *, is_enabled: bool = True, now_ms: Callable[[], int] = wall_clock_ms) -> None:
         self._is_enabled, self._now_ms = is_enabled, now_ms
         self._buffer: deque[EndedRun] = deque(maxlen=BUFFER_MAX)  # each deque operation is atomic
         self._reported_left_out = 0
@@ -109,8 +107,9 @@ class HistoryBuffer:
         run_ms = [round(1000 * run_s.get(key, 0.0)) for key in keys] if run_s else repeat(0)
         handlers, kinds, _, submitted_ms = columns
         now_ms = repeat(self._now_ms())
-        # The fields of `EndedRun` in order. The constants are attempt 1, no error and no retry time.
-        rows = zip(keys, handlers, kinds, repeat(state), repeat(1), submitted_ms, now_ms, run_ms, repeat(""), repeat(0))
+        # The fields of `EndedRun` in order. The constants are attempt 1, and no error, retry time or tenant.
+        rest = repeat(""), repeat(0), repeat("")
+        rows = zip(keys, handlers, kinds, repeat(state), repeat(1), submitted_ms, now_ms, run_ms, *rest, strict=False)
         self._buffer.extend(map(_new_tuple, repeat(EndedRun), rows))
 
     def save_failure_timing(self, key: int, run_s: float) -> None:
@@ -148,5 +147,6 @@ class HistoryBuffer:
                 run_ms=round(1000 * run_s),
                 error=cut(error.partition("\n")[0], ERROR_BYTES_MAX),
                 again_ms=0 if after_s is None else due_ms(now_ms, after_s),
+                tenant=tenant_id_of(envelope.options),
             )
         )

@@ -91,6 +91,7 @@ class HistorySearch:
         return (
             (not chosen.keys or run.key in chosen.keys)
             and chosen.handler in ("", run.handler)
+            and chosen.tenant in ("", run.tenant)
             and chosen.state in ("", run.state)
             and run.ended_ms >= chosen.since_ms
             and (not chosen.until_ms or run.ended_ms < chosen.until_ms)
@@ -106,25 +107,11 @@ def validate_filter(chosen: TaskFilter) -> None:
 
 def parse_cursor(cursor: str) -> tuple[int, int] | None:
     """Return a cursor's block offset and remaining rows, or None for the first page. Raises `Refused`."""
-    if not cursor:
-        return None
-    place = parse_place(cursor)
-    if place is None:
+    if (place := parse_place(cursor)) is None and cursor:
         raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
     return place
 
 
 def _view(run: EndedRun, node: str) -> RunView:
-    return RunView(
-        key=run.key,
-        handler=run.handler,
-        kind=run.kind,
-        state=run.state,
-        attempt=run.attempt,
-        node=node,
-        submitted_ms=run.submitted_ms,
-        ended_ms=run.ended_ms,
-        run_s=run.run_ms / 1000,
-        error=run.error,
-        again_ms=run.again_ms,
-    )
+    fields = run._asdict()
+    return RunView(node=node, run_s=fields.pop("run_ms") / 1000, **fields)

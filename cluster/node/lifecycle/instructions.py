@@ -46,8 +46,9 @@ class Claim:
 class Run:
     """Run these tasks, and answer with `RunsSucceeded` or `RunsEnded`.
 
-    `session` is 0 if the tasks have no claim. Otherwise another node may claim them once the lease of `session` has
-    ended. The batch therefore carries the time until which the lease is certain to last, and these rules apply:
+    `session` is 0 unless the tasks have a claim or units of a concurrency limit. Another node may get those once the
+    lease of `session` has ended. The batch therefore carries the time until which the lease is certain to last, and
+    these rules apply:
 
     - The worker checks its clock immediately before each start. After the deadline, the task does not start, and is
       reported as `Ending.RETURNED`.
@@ -95,7 +96,7 @@ class ReturnPermits:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stop:
-    """Stop runs whose claims are lost or about to be, and answer with `RunsSucceeded` or `RunsEnded` as usual.
+    """Stop runs whose lease has ended or is about to, and answer with `RunsSucceeded` or `RunsEnded` as usual.
 
     Withdraw a run that has not started. Otherwise cancel it and kill it soon after, so that it ends before its
     session's lease. A run that succeeds first is reported as a success.

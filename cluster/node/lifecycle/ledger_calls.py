@@ -3,7 +3,7 @@
 An extra Raft entry costs as much as 400 extra keys in an entry, so requests (*instructions*) of the same `CallType`
 share a call. After a call for marks, failures or doubts, the next one of its type waits in proportion to the call's
 size, so a busy node sends few entries and a quiet one adds no delay. Claims and releases hold up a task, so they are
-sent immediately, unless too many calls are already in flight.
+sent immediately, unless too many calls are already in flight. All other calls go with them, and share their entry.
 
 If it is unknown whether a call took effect, the call is repeated under the same call ID. If the ledger has forgotten
 the ID, or has refused the call, a new call is made. That is safe, because each operation can be applied twice.
@@ -89,6 +89,7 @@ class CallType(NamedTuple):
     detail: str = ""  # the outcome of a mark, the reason for a doubt, or the name of a clearance
 
 
+_CLAIMS = CallType(Operation.CLAIM)
 _UNCLAIMED_SUCCESSES = CallType(Operation.MARK_UNCLAIMED, "done")  # the marks of tasks that succeeded without a claim
 
 
@@ -133,7 +134,7 @@ class LedgerCalls:
     def add(self, instruction: LedgerInstruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
-                self._enqueue(CallType(Operation.CLAIM), pairs)
+                self._enqueue(_CLAIMS, pairs)
             case Release(pairs=pairs):
                 self._enqueue(CallType(Operation.RELEASE), pairs)
             case Fail(pairs=pairs):
@@ -167,8 +168,10 @@ class LedgerCalls:
             for _, call, call_id in due:
                 self._track(call, self._ledger.repeat_future(call_id))
         self._due = {call_type: at for call_type, at in self._due.items() if at > now}
-        for call_type in list(self._unsent):
-            if self._due_at(call_type, now) <= now:
+        urgent = [each for each in self._unsent if each.operation in URGENT_OPERATIONS and self._may_send(each)]
+        has_urgent = any(self._due_at(each, now) <= now for each in urgent)
+        for call_type in sorted(self._unsent, key=_CLAIMS.__eq__):  # a mark precedes the claim of its successor
+            if self._due_at(call_type, now) <= now or (has_urgent and call_type not in urgent):
                 self._send(call_type, now)
 
     def events(self, now: float) -> list[Event]:

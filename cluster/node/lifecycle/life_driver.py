@@ -5,7 +5,7 @@ Ledger calls go through `LedgerCalls`, Kafka writes through `ReliableStore`, and
 Claims are valid only while the node renews its lease in the ledger. If it cannot, claimed runs are interrupted two
 seconds before the lease ends. The executor also knows when the lease ends, in case this process is suspended.
 
-Only the node's flow thread uses this object. It calls `turn` after each batch of events.
+Only the node's flow thread uses this object. In each turn, it calls `receive` before it dispatches, and `send` after.
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ from quorate.cluster.node.lifecycle.instructions import (
     Instruction,
     MarkClaimed,
     MarkUnclaimed,
+    Pair,
     Release,
     ReturnPermits,
     Run,
@@ -80,9 +81,9 @@ ToStore = StoreResults | Failures | Undecodable | Hook
 class LifeDriver:
     """Connects `life` to the ledger, Kafka and the executor.
 
-    The caller empties four lists. `runs` and `unclaimed_runs` have the tasks that are ready for the executor.
-    `settled` has the records that were completed or given back, and `permit_changes` the instructions
-    about permits.
+    The caller empties five lists. `runs` and `unclaimed_runs` have the tasks that are ready for the executor, with and
+    without a lease. `settled` has the records that were completed or given back, `permit_changes` the instructions
+    about permits, and `marking` the claimed tasks whose marks the next `send` may include.
 
     `starting` counts the tasks that will need a worker slot once their claim or check is answered. It is keyed by
     handler and kind.
@@ -126,6 +127,7 @@ class LifeDriver:
         self.unclaimed_runs: list[Task] = []
         self.settled: list[Complete | GiveBack] = []
         self.permit_changes: list[AwaitPermits | ReturnPermits] = []
+        self.marking: list[Pair] = []
         self.starting: Counter[tuple[str, str]] = Counter()
         steps = ("claimed", "recovered", "checked", "retried", "doubted", "marked", "died", "lost")
         outcomes = ("done", "dead", "cancelled", "expired", "abandoned", "overtaken")
@@ -182,12 +184,8 @@ class LifeDriver:
             self._record_run(key, RunState.DONE, error=error)
         self.handle(CheckAnswered(key=key, answer=answer, why=why), now)
 
-    def turn(self, now: float, *, has_mark_waiters: bool) -> None:
-        """Process the answers of Kafka and the ledger, follow the lease, run the timers, and send new calls.
-
-        `has_mark_waiters` is as in `LedgerCalls`.
-        """
-        self._ledger_calls.has_mark_waiters = has_mark_waiters
+    def receive(self, now: float) -> None:
+        """Process the answers of Kafka and the ledger, follow the lease, and run the timers."""
         for request, positions in self.store.stored(now):
             if isinstance(request, Undecodable):
                 self.settled.append(Complete(origin=request.origin, offsets=[request.offset]))
@@ -205,6 +203,10 @@ class LifeDriver:
         due = self.life.next_due()
         if due is not None and due <= now:
             self.handle(Tick(), now)
+
+    def send(self, now: float, *, has_mark_waiters: bool) -> None:
+        """Send the checks, writes and ledger calls that are due. `has_mark_waiters` is as in `LedgerCalls`."""
+        self._ledger_calls.has_mark_waiters = has_mark_waiters
         if self._checks:
             self._send_checks()
         for hook, key in self._hook_keys.turn(now):
@@ -215,7 +217,7 @@ class LifeDriver:
         self._ledger_calls.send(now)
 
     def wait_s(self, now: float, longest_s: float) -> float:
-        """Return how long the flow thread may sleep before the next `turn`, at most `longest_s`."""
+        """Return how long the flow thread may sleep before its next turn, at most `longest_s`."""
         due = self.life.next_due()
         if due is not None:
             longest_s = min(longest_s, max(0.0, due - now))
@@ -325,7 +327,10 @@ class LifeDriver:
             case Doubt(key=key, why=why):
                 self._record_run(key, RunState.IN_DOUBT, error=why)
                 self._ledger_calls.add(instruction)
-            case Release() | Fail() | MarkClaimed() | MarkUnclaimed() | Clear():
+            case MarkClaimed(pairs=pairs):
+                self.marking += pairs
+                self._ledger_calls.add(instruction)
+            case Release() | Fail() | MarkUnclaimed() | Clear():
                 self._ledger_calls.add(instruction)
             case Run(tasks=tasks, session=0):
                 self.unclaimed_runs += tasks
@@ -350,45 +355,40 @@ class LifeDriver:
 
     def _store_failure(self, instruction: StoreRetry | StoreDead) -> None:
         """Log a failure, add it to the history, and queue the task's retry or dead-letter record for Kafka."""
-        record = self.life.record(instruction.key)
+        key, attempt = instruction.key, instruction.attempt
+        record = self.life.record(key)
         assert record is not None, "a copy of a task that is not here"
         envelope, now_ms = decode_envelope(record.value), math.ceil(time.time() * 1000)
         partition = None
         match instruction:
             case StoreRetry():
                 self.counters["retried"] += instruction.is_counted
-                self.failures.retrying(
-                    envelope.handler, instruction.key, instruction.attempt, instruction.after_s, instruction.error
-                )
+                self.failures.retrying(envelope.handler, key, attempt, instruction.after_s, instruction.error)
                 self._history_buffer.record(
-                    instruction.key,
+                    key,
                     envelope,
                     RunState.FAILED,
-                    attempt=instruction.attempt,
+                    attempt=attempt,
                     error=instruction.error,
                     after_s=instruction.after_s,
                 )
                 topic, value = retry_record(instruction, record, envelope, self._retry_planner, now_ms)
             case StoreDead():
-                self.failures.died(envelope.handler, instruction.key, instruction.attempt, instruction.reason)
+                self.failures.died(envelope.handler, key, attempt, instruction.reason)
                 self._history_buffer.record(
-                    instruction.key,
-                    envelope,
-                    RunState(instruction.outcome),
-                    attempt=instruction.attempt,
-                    error=instruction.reason,
+                    key, envelope, RunState(instruction.outcome), attempt=attempt, error=instruction.reason
                 )
                 topic = dead_topic(self._prefix)
                 value = dead_record(instruction, record, envelope, self._retry_planner, now_ms)
                 partition = ORDERED_PARTITION if envelope.order else None
                 if (declared := self._executor.handlers.get(envelope.handler)) is not None and declared.on_dead:
-                    hook = hook_envelope(declared.on_dead, instruction.key, envelope, instruction.error, now_ms)
+                    hook = hook_envelope(declared.on_dead, key, envelope, instruction.error, now_ms)
                     hook_record = self._hook_record(hook, record.origin.queue.tenant)
-                    self._hook_keys.add(Hook(instruction.key, hook_record, now_ms, partition, value))
+                    self._hook_keys.add(Hook(key, hook_record, now_ms, partition, value))
                     return
             case _:
                 assert_never(instruction)
-        self._unstored.add(topic, partition, instruction.key, value)
+        self._unstored.add(topic, partition, key, value)
 
     def _hook_record(self, hook: Envelope, tenant: str) -> bytes:
         queue = QueueId(hook.handler, tenant=tenant, dependent=True)

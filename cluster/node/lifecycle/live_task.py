@@ -127,7 +127,10 @@ class RunEnd(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class LiveTask:
-    """One task's state. `attempt` and `session` identify its current or last claim, and are 0 if it has none."""
+    """One task's state. `attempt` and `session` identify its current or last claim, and are 0 if it has none.
+
+    A run under a concurrency limit has the `session` of its lease even without a claim.
+    """
 
     key: int
     record: Record
@@ -143,7 +146,7 @@ class LiveTask:
     is_recovered: bool = False  # the previous attempt ended without a recorded outcome
     is_resolved: bool = False  # an operator has confirmed that no earlier attempt took effect
     is_partition_revoked: bool = False  # this node has lost the partition, so its next owner reads the record too
-    is_stopped: bool = False  # while RUNNING: the run has been told to stop
+    is_stopped: bool = False  # the run has been told to stop
     is_being_cancelled: bool = False
     is_orphaned: bool = False  # while RELEASING: the claim was granted but its answer was lost, so nothing ran
     is_superseded: bool = False  # the claim that was requested during the run was refused

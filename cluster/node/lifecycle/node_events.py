@@ -4,15 +4,15 @@ Each public method handles one of the events in `events.py`. Most follow one of 
 
 - When the node loses a partition or shuts down, running tasks may finish, but no others start. The records of tasks
   that will not run here are given back.
-- When the lease runs out or the session is replaced, other nodes can take its claims over, so the claimed runs are
-  stopped.
+- When the lease runs out or the session is replaced, other nodes can take over its claims and permits. The
+  runs under that lease are stopped.
 """
 
 from __future__ import annotations
 
 from collections.abc import Container
 
-from quorate.cluster.node.lifecycle.live_task import LiveTask, State
+from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR, LiveTask, State
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.lifecycle.task_store import TaskStore
 from quorate.cluster.values.log.records import Source
@@ -62,23 +62,23 @@ class NodeEvents:
             self._stop_starting(task)
 
     def session_opened(self, session: int) -> None:
-        """Switch to a newer session, and stop the runs that were claimed under an older one."""
+        """Switch to a newer session, and stop the runs under the lease of an older one."""
         store = self._store
         if session > store.session:
             store.session, store.is_leased = session, True
             self._stop_unsafe_runs()
 
     def lease(self, *, is_held: bool) -> None:
-        """Record whether the session's lease is held. If it is not, stop all claimed runs."""
+        """Record whether the session's lease is held. If it is not, stop all runs under it."""
         self._store.is_leased = is_held
         self._stop_unsafe_runs()
 
     def _stop_unsafe_runs(self) -> None:
-        """Stop the runs whose claims are lost or about to be."""
+        """Stop the runs whose claims or permits are lost or about to be."""
         store = self._store
         for task in store.tasks.values():
             is_unsafe = task.session != store.session or not store.is_leased
-            if is_unsafe and task.state is State.RUNNING:
+            if is_unsafe and task.session and task.state in IN_EXECUTOR:
                 self._steps.stop(task)
 
     def cancels_changed(self, keys: Container[int]) -> None:

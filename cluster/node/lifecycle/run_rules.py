@@ -176,6 +176,8 @@ class RunRules:
         match ended.ending:
             case _ if task.is_superseded:  # the node that holds the claim has a record of the task too
                 steps.drop(task)
+            case _ if task.is_stopped and not task.is_being_cancelled:  # it ran under a lease that has ended
+                steps.drop(task)
             case _ if task.is_being_cancelled or ended.ending is Ending.CANCELLED:
                 steps.mark(task, Outcome.CANCELLED)
             case Ending.RETURNED | Ending.LOST | Ending.MISSING:

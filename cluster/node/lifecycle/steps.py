@@ -47,6 +47,7 @@ class Steps:
         Such a duplicate may be the task's own retry, which can arrive before the failed attempt's claim has ended.
         """
         tasks, cancelling, runs = self._store.tasks, self._store.cancelling, self.out.unclaimed_runs
+        permits = self._store.permits or None
         for record in records:
             key = record.task.key
             if key in tasks:
@@ -59,8 +60,18 @@ class Steps:
                 self.claim(task)
             elif record.disposal is not None or is_cancelled:
                 self.dispose(task, record.disposal or Disposal(Outcome.CANCELLED))
+            elif permits is not None and permits.needs_lease(key):
+                self._run_under_lease(task)
             else:
                 runs.append(record.task)
+
+    def _run_under_lease(self, task: LiveTask) -> None:
+        """Start a run that needs no claim, but must end with this node's lease. Without a lease, wait for a claim."""
+        if self._store.session and self._store.is_leased:
+            task.session = self._store.session
+            self.out.runs.append(task.record.task._replace(lease=task.session))
+        else:
+            self.claim(task)
 
     # -- ledger steps
 

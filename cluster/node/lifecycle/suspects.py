@@ -112,9 +112,6 @@ class Probation:
         # their probation is the shortest.
         self._waiting: dict[int, dict[int, int]] = {}
 
-    def waiting(self) -> set[int]:
-        return {key for line in self._waiting.values() for key in line}
-
     def add(self, key: int, suspicion: Suspicion) -> None:
         self._waiting.setdefault(suspicion.clearances, {})[key] = suspicion.group
 

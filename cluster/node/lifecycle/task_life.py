@@ -158,9 +158,6 @@ class TaskLife:
         """Return when to send the next `Tick`."""
         return self._store.timers.next_due()
 
-    def check_invariants(self) -> None:
-        self._store.check_invariants()
-
     def handle(self, event: Event, now: float) -> list[Instruction]:
         """Apply an event, and return the instructions that follow from it."""
         self._store.now, out = now, InstructionBuffer()

@@ -9,19 +9,15 @@ from quorate.cluster.node.lifecycle.live_task import LiveTask, State
 from quorate.cluster.node.lifecycle.suspects import Probation
 from quorate.cluster.node.lifecycle.timers import Timers
 
-WITH_A_CLAIM = (
-    *(State.RUNNING, State.CHECKING, State.SETTLING, State.AWAITING_PERMIT),
-    *(State.FAILING, State.RELEASING, State.DOUBTING),
-)
-WITHOUT_A_CLAIM = (State.RUNNING_UNCLAIMED, State.CLAIMING_RUN)
-
 
 class Permits(Protocol):
-    """Says which tasks in flight have a permit of their named limits. Both are false for a task without limits."""
+    """Says which tasks in flight have a permit of their named limits. All are false for a task without limits."""
 
     def is_held(self, key: int) -> bool: ...
 
     def is_missing(self, key: int) -> bool: ...
+
+    def needs_lease(self, key: int) -> bool: ...
 
 
 class TaskStore:
@@ -47,14 +43,3 @@ class TaskStore:
         """Put the task in `state`, with a timer that fires at the time `due`. This call does not block."""
         task.state, task.due = state, due
         self.timers.add(due, task.key)
-
-    def check_invariants(self) -> None:
-        """Assert that the store is consistent. Tests call this after every event."""
-        for key, task in self.tasks.items():
-            assert task.key == key == task.record.task.key
-            assert all(each.task.key == key and each is not task.record for each in task.duplicates)
-            assert task.attempt or task.state not in WITH_A_CLAIM, f"{task.state} without a claim"
-            assert not task.attempt or task.state not in WITHOUT_A_CLAIM, f"{task.state} with a claim"
-            assert task.session <= self.session
-        assert self.probation.waiting() == {key for key, task in self.tasks.items() if task.state is State.SUSPECTED}
-        assert self.probation.admitted.keys() <= self.tasks.keys()

@@ -25,10 +25,10 @@ class Timers:
     def add(self, due: float, key: int) -> None:
         heappush(self._heap, (due, key))
 
-    def pop(self, now: float, hints_max: int | None = None) -> list[tuple[float, int]]:
+    def pop(self, now: float) -> list[tuple[float, int]]:
         """Remove and return the expired timers, earliest first, and at most `hints_max` of them."""
         found: list[tuple[float, int]] = []
-        while self._heap and self._heap[0][0] <= now and len(found) != hints_max:
+        while self._heap and self._heap[0][0] <= now:
             found.append(heappop(self._heap))
         return found
 

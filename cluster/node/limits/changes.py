@@ -5,9 +5,6 @@ removing a member, and closing the session of a dead node. Each is a command to 
 
 A caller must know whether a failed change took effect. `Refused` means that the change was rejected. `Unavailable` says
 in its message either that nothing was changed, or that the change may have been applied.
-
-During a rolling upgrade, limit changes are written in an older format. That ends with the switch, when the cluster
-stops supporting nodes of versions 0.1 and 0.2.
 """
 
 from __future__ import annotations
@@ -16,23 +13,14 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from dataclasses import dataclass
 
-from quorate.cluster.node.limits import legacy_limits, limit_pauses
+from quorate.cluster.clocks import polling, wall_clock_ms
+from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.drains import drain_refusal, drained_nodes
-from quorate.cluster.node.limits.limit_commands import (
-    CLUSTER_WIDE,
-    Change,
-    Kind,
-    Subject,
-    Verb,
-    check,
-    command,
-    parse_change,
-)
+from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb, command, parse_change
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
-from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.reachability import is_refused
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -43,7 +31,7 @@ from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuor
 from quorate.consensus import Refused as RefusedByLedger
 
 APPLIED_WITHIN_S = 2.0  # the longest wait for a committed change to take effect on this node
-SWITCH_WAIT_S = 2.0  # a new cluster switches to the current version just after its first election
+UPGRADE_WAIT_S = 2.0  # the nodes of a new cluster need a moment to connect and show their versions
 
 _log = logging.getLogger(__name__)
 
@@ -63,18 +51,7 @@ def ledger_errors(check_command: str) -> Iterator[None]:
         ) from error
 
 
-def _await_upgrade(action: str, version: str, older_nodes: Callable[[], list[str]], timeout_s: float) -> None:
-    """Raise `Refused` if an older node may still be running after a short wait, as in a new cluster."""
-    deadline = time.monotonic() + min(SWITCH_WAIT_S, timeout_s / 2)
-    while nodes := older_nodes():
-        if time.monotonic() >= deadline:
-            raise Refused(
-                f"`{action}` needs version {version} on every node, but {', '.join(nodes)} is older or unreachable: "
-                "finish the upgrade first"
-            )
-        time.sleep(0.02)
-
-
+@dataclass(eq=False)
 class OperatorChanges:
     """Applies operators' changes. Thread-safe.
 
@@ -83,22 +60,16 @@ class OperatorChanges:
     The parameter `who` of the methods names the operator. `rate_ms` reads the rate clock, which times the `pauses`.
     """
 
-    def __init__(
-        self,
-        ledger: KeyService,
-        limits: LimitsInForce,
-        version: VersionTable,
-        others: OtherNodes,
-        pauses: LimitPauses,
-        rate_ms: Callable[[], int],
-    ) -> None:
-        self._ledger, self._limits, self._version, self._others = ledger, limits, version, others
-        self._pauses, self._rate_ms = pauses, rate_ms
+    ledger: KeyService
+    limits: LimitsInForce
+    others: OtherNodes
+    pauses: LimitPauses
+    rate_ms: Callable[[], int]
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until a quorum responds and the local replica has all earlier changes."""
         try:
-            self._ledger.barrier(timeout_s=timeout_s)
+            self.ledger.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable("nothing was changed: a quorum of the voters did not respond in time") from error
 
@@ -112,23 +83,23 @@ class OperatorChanges:
             elif verb == Verb.PAUSE:
                 self.pause_limit(subject, None, who=who, timeout_s=timeout_s)
             else:
-                fields = limit_pauses.resume(subject, self._rate_ms())
-                if not self._pauses.is_unused:  # otherwise the command would only shut out older nodes
-                    self._ledger.command(fields, timeout_s=timeout_s)
+                fields = limit_pauses.resume(subject, self.rate_ms())
+                if not self.pauses.is_unused:  # otherwise the command would only shut out older nodes
+                    self.ledger.command(fields, timeout_s=timeout_s)
                     _log.info("limit_resumed who=%s subject=%s", who or "unknown", subject)
 
     def pause_limit(self, subject: str, for_s: float | None, *, who: str, timeout_s: float) -> None:
         """Pause a named limit for a given time, or until it is resumed. Return when that applies on this node."""
         with ledger_errors("quorate limit list"):
-            fields = limit_pauses.pause(subject, for_s, who or "unknown", self._rate_ms())
-            if self._pauses.is_unused:
-                _await_upgrade(f"pause {subject}", "0.5", self._others.before_0_5, timeout_s)
-            self._ledger.command(fields, timeout_s=timeout_s)
+            fields = limit_pauses.pause(subject, for_s, who or "unknown", self.rate_ms())
+            if self.pauses.is_unused:
+                self._await_upgrade(f"pause {subject}", "0.5", timeout_s)
+            self.ledger.command(fields, timeout_s=timeout_s)
         _log.info("limit_paused who=%s subject=%s for_s=%s", who or "unknown", subject, for_s)
 
     def paused_limits(self) -> tuple[ChangeView, ...]:
         """Return the pauses of named limits that are in force."""
-        return self._pauses.views(self._rate_ms(), time.time_ns() // 1_000_000)
+        return self.pauses.views(self.rate_ms(), wall_clock_ms())
 
     def rename(self, verb: Verb, old: str, new: str, *, who: str, timeout_s: float) -> None:
         """Add (RENAME) or remove (UNRENAME) the rule that handler `old` is now called `new`.
@@ -144,42 +115,29 @@ class OperatorChanges:
         deadline = time.monotonic() + timeout_s
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
-        if change.is_added_in_0_4 and not self._limits.table.state.needs_0_4:
-            _await_upgrade(" ".join(change.words()), "0.4", self._others.not_upgraded, timeout_s)
-        is_typed = self._version.is_switched or change.is_added_in_0_4
-        fields = command(change) if is_typed else self._command_before_switch(change, timeout_s)
-        change_number, changed_at_ms = self._ledger.command(fields, timeout_s=timeout_s)
-        self._limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
+        if change.is_added_in_0_4 and not self.limits.table.state.needs_0_4:
+            self._await_upgrade(" ".join(change.words()), "0.4", timeout_s)
+        change_number, changed_at_ms = self.ledger.command(command(change), timeout_s=timeout_s)
+        self.limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         # A purge covers the tasks submitted up to and including its millisecond. Wait until that has passed, so that
         # the caller's next submit is not purged too.
         while change.verb is Verb.PURGE and time.time() * 1000 < changed_at_ms + 1 and time.monotonic() < deadline:
             time.sleep(0.0005)
 
-    def _command_before_switch(self, change: Change, timeout_s: float) -> list[Any]:
-        """Validate a change, and return its ledger command in the old format, which 0.2 nodes also apply.
-
-        If the old format cannot express the change, wait briefly for the switch and use the new format.
-        """
-        check(change, is_in_force=self._limits.table.state.in_force(change) is not None)
-        if change.verb is Verb.SET and change.subject.kind in CLUSTER_WIDE:
-            # A member that runs 0.1 would ignore a cluster-wide limit. Detect such a member by requesting no
-            # shares of any limit: that changes nothing, but the ledger refuses it while a member runs 0.1.
-            self._ledger.share([], timeout_s=timeout_s)
-        try:
-            return legacy_limits.command(change)
-        except CommandRefused as error:
-            deadline = time.monotonic() + min(SWITCH_WAIT_S, timeout_s / 2)
-            while not self._version.is_switched:
-                if time.monotonic() >= deadline:
-                    raise Refused(f"{error}: finish the upgrade first") from error
-                time.sleep(0.02)
-            return command(change)
+    def _await_upgrade(self, action: str, release: str, timeout_s: float) -> None:
+        """Raise `Refused` if an older node may still be running after a short wait."""
+        for _ in polling(min(UPGRADE_WAIT_S, timeout_s / 2), 0.02):
+            if not (nodes := ", ".join(self.others.older_than(release))):
+                return
+        raise Refused(
+            f"`{action}` needs version {release} on every node, but {nodes} is older or unreachable: finish the upgrade first"
+        )
 
     def _check_drain(self, node: str) -> None:
         """Raise `Refused` if `node` may not be drained, that is, paused."""
-        ledger = self._ledger
+        ledger = self.ledger
         connected = ledger.linked() | {ledger.statistics().node}  # including this node
-        drained = drained_nodes(self._limits.state())
+        drained = drained_nodes(self.limits.state())
         if why := drain_refusal(node, known=ledger.nodes(), linked=connected, drained=drained):
             raise Refused(why)
 
@@ -188,7 +146,7 @@ class OperatorChanges:
         if len(value) > UNIQUE_CHARACTERS_MAX:
             return 0  # a submit with such a long value is refused, so no task has it
         with ledger_errors("quorate unique free"):
-            answer = self._ledger.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
+            answer = self.ledger.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
         if answer.key is None:
             return 0
         if not answer.is_free:
@@ -212,18 +170,18 @@ class OperatorChanges:
         """
         deadline = time.monotonic() + timeout_s
         try:
-            self._ledger.barrier(timeout_s=timeout_s)
-            found = next((known for known in self._ledger.sessions() if known.number == session), None)
+            self.ledger.barrier(timeout_s=timeout_s)
+            found = next((known for known in self.ledger.sessions() if known.number == session), None)
             if found is None or not found.open:
                 return
             if found.node != node:
                 raise Refused(f"session {session} belongs to {found.node}, not to {node}")
-            if node not in self._ledger.away():  # the voters that this node is not connected to
+            if node not in self.ledger.away():  # the voters that this node is not connected to
                 raise Refused(f"cannot close the session: {node} is still connected")
             if not is_refused(node):  # attempts a TCP connection
                 raise Refused(
                     f"cannot close the session: {node} does not refuse connections, so it may still be running"
                 )
-            self._ledger.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
+            self.ledger.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"session {session} of {node} may still be open: {error}") from error

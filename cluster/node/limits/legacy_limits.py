@@ -1,4 +1,4 @@
-"""Converts operators' changes to and from the format of versions 0.1 and 0.2, for Raft commands and snapshots.
+"""Reads the operators' changes that versions 0.1 and 0.2 stored, and keeps their format in snapshots.
 
 A `Change` is a verb, such as "set" or "pause", applied to a `Subject`, which has a kind and a name. The old format has
 one string for the subject, such as `handler:NAME`. The only kinds with a name are handlers, lanes and sources. Other
@@ -16,8 +16,6 @@ bounds here and the text of each refusal in `read_command` must never change.
 
 from __future__ import annotations
 
-from contextlib import suppress
-from dataclasses import replace
 from typing import Any
 
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
@@ -33,20 +31,6 @@ _LIMIT_MAX = 10_000  # the highest limit on a handler or lane, including rate li
 _SETTINGS_MAX = {"workers": 256, "io-threads": 1024, "loop-tasks": 1024, "max-backlog-s": 366 * 86_400}
 _SUFFIXES = {Kind.TOTAL: " (all nodes)", Kind.RATE: " (a minute, all nodes)", Kind.TENANT: " (each tenant)"}
 _DRAINED, _ARROW, _PURGE = " (drained node)", " => ", "purge:"
-
-
-def command(change: Change) -> list[Any]:
-    """Return a valid change as an old command. Raises `CommandRefused` if an old command cannot express it."""
-    verb, subject = _encode(change)
-    fields = [OPCODE, verb, subject, change.value, change.who[:_CHARACTERS_MAX]]
-    # The old format can express the change only if decoding it gives the same change.
-    with suppress(CommandRefused):
-        if read_command(fields) == replace(change, who=change.who[:_CHARACTERS_MAX]):
-            return fields
-    is_large = change.subject.kind is Kind.RATE and (change.value or 0) > _LIMIT_MAX
-    _, subject_text = change.words()
-    what = f"a rate limit above {_LIMIT_MAX} per minute" if is_large else f"the name in {subject_text[:100]!r}"
-    raise CommandRefused(f"{what} needs Quorate 0.3 or later on every node")
 
 
 def read_command(fields: list[Any]) -> Change | None:

@@ -138,7 +138,7 @@ def parse_change(verb: str, subject: str, value: int | None, who: str) -> Change
 
 
 def command(change: Change) -> list[Any]:
-    """Encode a change for the Raft log. Propose it only once the cluster has finished its upgrade to 0.3."""
+    """Encode a change for the Raft log."""
     subject, who = change.subject, change.who[:WHO_CHARACTERS_MAX]
     opcode = OPCODE_0_4 if change.is_added_in_0_4 else OPCODE
     return [opcode, str(change.verb), str(subject.kind), subject.name, change.value, change.new_name, who]

@@ -73,11 +73,11 @@ class LimitsInForce:
         # Tasks that are already queued in the executor have passed the old rules. Have it hand back to the node those
         # whose handler was paused or purged, or whose lane was purged, since the last call.
         # Purges are compared as (name, time) pairs, so that a second purge of the same name counts as new.
-        handlers = set(state.paused_handlers() - before.paused_handlers())
-        handlers |= {name for name, _ in state.purged_handlers().items() - before.purged_handlers().items()}
-        lanes = {name for name, _ in state.purged_lanes().items() - before.purged_lanes().items()}
-        tenants = state.paused_tenants() - before.paused_tenants()
-        if tenants or state.purged_tenants().items() - before.purged_tenants().items():
+        purged = {kind: dict(state.purge_times(kind).items() - before.purge_times(kind).items()) for kind in Kind}
+        handlers = {*(state.paused_names(Kind.HANDLER) - before.paused_names(Kind.HANDLER)), *purged[Kind.HANDLER]}
+        lanes = set(purged[Kind.LANE])
+        tenants = state.paused_names(Kind.TENANT) - before.paused_names(Kind.TENANT)
+        if tenants or purged[Kind.TENANT]:
             handlers |= set(executor.handlers)  # the executor does not know the tenants
         if handlers or lanes:
             executor.return_queued(handlers=handlers, lanes={Lane(lane) for lane in lanes})
@@ -85,14 +85,8 @@ class LimitsInForce:
             self.applied = state
             self._applied_changed.notify_all()
         for change in [one for one in state.history if one.number > before.last_change_number][-LOGGED_MAX:]:
-            _log.info(
-                "limit_changed number=%d who=%s at_ms=%d what=%s subject=%s value=%s",
-                change.number,
-                change.who,
-                change.at_ms,
-                *change.words(),
-                change.value,
-            )
+            values = change.number, change.who, change.at_ms, *change.words(), change.value
+            _log.info("limit_changed number=%d who=%s at_ms=%d what=%s subject=%s value=%s", *values)
 
     def share(self, executor: Executor, shares: Mapping[str, int]) -> None:
         """Set this node's shares of the cluster-wide limits. Any thread may call this."""

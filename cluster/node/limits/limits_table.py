@@ -56,8 +56,7 @@ class LimitsState:
         history: The most recent changes, oldest first.
         renames: The renamed handlers, keyed by `(old name, new name)`. Two nodes can rename one handler concurrently,
             so an old name may occur twice.
-        is_typed: Whether snapshots use the typed format. The first typed command that changes the state sets this,
-            because such commands are proposed only after all nodes have been upgraded from version 0.2.
+        is_typed: Whether snapshots use the typed format. The first typed command that changes the state sets this.
         needs_0_4: Whether a change that version 0.4 added was ever applied, so that older nodes cannot read the table.
     """
 
@@ -95,31 +94,16 @@ class LimitsState:
             loop_tasks_max=self.value(Kind.LOOP_TASKS),
             handlers=self.values(Kind.HANDLER),
             lanes={Lane(name): value for name, value in self.values(Kind.LANE).items()},
-            paused_handlers=self.paused_handlers(),
-            paused_lanes=frozenset(map(Lane, self.paused_lanes())),
+            paused_handlers=self.paused_names(Kind.HANDLER),
+            paused_lanes=frozenset(map(Lane, self.paused_names(Kind.LANE))),
         )
 
-    def paused_handlers(self) -> frozenset[str]:
-        return frozenset(_named(Kind.HANDLER, self.paused))
+    def paused_names(self, kind: Kind) -> frozenset[str]:
+        return frozenset(_named(kind, self.paused))
 
-    def paused_lanes(self) -> frozenset[str]:
-        return frozenset(_named(Kind.LANE, self.paused))
-
-    def paused_sources(self) -> frozenset[str]:
-        return frozenset(_named(Kind.SOURCE, self.paused))
-
-    def paused_tenants(self) -> frozenset[str]:
-        return frozenset(_named(Kind.TENANT, self.paused))
-
-    def purged_handlers(self) -> dict[str, int]:
+    def purge_times(self, kind: Kind) -> dict[str, int]:
         """Return, by name, the time in milliseconds up to which submitted tasks are dropped."""
-        return {name: change.at_ms for name, change in _named(Kind.HANDLER, self.purged).items()}
-
-    def purged_lanes(self) -> dict[str, int]:
-        return {name: change.at_ms for name, change in _named(Kind.LANE, self.purged).items()}
-
-    def purged_tenants(self) -> dict[str, int]:
-        return {name: change.at_ms for name, change in _named(Kind.TENANT, self.purged).items()}
+        return {name: change.at_ms for name, change in _named(kind, self.purged).items()}
 
 
 class LimitsTable:

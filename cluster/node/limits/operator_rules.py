@@ -51,12 +51,12 @@ class OperatorRules:
     @classmethod
     def of(cls, limits: LimitsState) -> Self:
         return cls(
-            paused=limits.paused_handlers(),
-            paused_lanes=limits.paused_lanes(),
-            paused_tenants=frozenset(map(tenant_digest, limits.paused_tenants())),
-            purged_handlers=limits.purged_handlers(),
-            purged_lanes=limits.purged_lanes(),
-            purged_tenants={tenant_digest(name): at_ms for name, at_ms in limits.purged_tenants().items()},
+            paused=limits.paused_names(Kind.HANDLER),
+            paused_lanes=limits.paused_names(Kind.LANE),
+            paused_tenants=frozenset(map(tenant_digest, limits.paused_names(Kind.TENANT))),
+            purged_handlers=limits.purge_times(Kind.HANDLER),
+            purged_lanes=limits.purge_times(Kind.LANE),
+            purged_tenants={tenant_digest(name): at_ms for name, at_ms in limits.purge_times(Kind.TENANT).items()},
             renames=renames_of(limits),
             tenants=tenants_of(limits),
             limit_sizes={

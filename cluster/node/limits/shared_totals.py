@@ -18,14 +18,14 @@ drop to zero, so that running tasks have a few seconds to finish before other no
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Protocol
 
 from quorate.cluster.node.limits.fair_shares import LocalUsage, ShareRequest, plan_share
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.totals import RATE, RATE_UNITS, totals_of
-from quorate.cluster.watched_thread import OnDemandThread
+from quorate.cluster.watched_thread import Failed, OnDemandThread
 from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
@@ -51,19 +51,13 @@ class SharedTotals:
     """
 
     def __init__(
-        self,
-        limits: LimitsInForce,
-        ledger: KeyService,
-        executor: Executor,
-        flow: WaitingCounts,
-        *,
-        failed: Callable[[BaseException], None],
+        self, limits: LimitsInForce, ledger: KeyService, executor: Executor, flow: WaitingCounts, *, failed: Failed
     ) -> None:
         self._limits, self._executor, self._shares = limits, executor, HeldShares(ledger)
         self._flow = flow
         self._local_limits: Mapping[str, int] = {}  # by subject, as last passed to the executor
         self._thread = OnDemandThread("totals", self._run, failed)
-        self.stop = self._thread.stop
+        self.start, self.stop = self._thread.start, self._thread.stop
 
     def start_if_needed(self) -> None:
         """Start the thread if the cluster has any totals. Call this when the limits have changed."""

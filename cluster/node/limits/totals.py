@@ -12,7 +12,7 @@ from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.executor import Limits
 
-TOTAL, RATE = "total:", "rate:"  # prefixes of the names under which nodes hold shares in the ledger
+RATE = "rate:"  # nodes hold shares in the ledger under names that start with this, or with "total:"
 RATE_UNITS = 1000  # a rate of one start per minute is this many units, so that several nodes can divide it
 
 

@@ -78,7 +78,6 @@ class ClusterBacklog:
         lanes: The backlog of each lane. The extra entry `DELAYED` counts the tasks that are not due yet, and `PARKED`
             those that cannot run now: held tasks, and waiting tasks of a paused or missing handler.
         tasks: Waiting and dispatched tasks by handler.
-        dispatched: Dispatched tasks by handler.
         run_s: The mean run time of each measured handler.
         missing: Waiting tasks of each handler that no node has.
         filling: The handlers whose submits are refused, because they use the most memory in an index that is over its
@@ -92,7 +91,6 @@ class ClusterBacklog:
     counts: Sequence[QueueCount] = ()
     lanes: Mapping[str, LaneBacklog] = field(default_factory=dict)
     tasks: Mapping[str, int] = field(default_factory=dict)
-    dispatched: Mapping[str, int] = field(default_factory=dict)
     run_s: Mapping[str, float] = field(default_factory=dict)
     missing: Mapping[str, int] = field(default_factory=dict)
     filling: Collection[str] = frozenset()
@@ -128,7 +126,7 @@ class BacklogCounter:
         """
         counts, is_complete = self._merge([node.summary for node in nodes], partitions, now_ms)
         by_lane, work_s = Counter({DELAYED: delayed}), defaultdict[str, float](float)
-        tasks, dispatched, missing = Counter[str](), Counter[str](), Counter[str]()
+        tasks, missing = Counter[str](), Counter[str]()
         for queue in counts:
             handler = queue.handler
             is_missing = bool(handler) and not self._is_known(handler)
@@ -139,7 +137,6 @@ class BacklogCounter:
             work_s[lane] += runnable * _run_s(handler, lane, nodes)
             by_lane[PARKED] += queue.held + blocked
             tasks[handler] += queue.waiting + queue.dispatched
-            dispatched[handler] += queue.dispatched
             if is_missing and queue.waiting:
                 missing[handler] += queue.waiting
         measured: dict[str, list[float]] = {}
@@ -150,7 +147,6 @@ class BacklogCounter:
             counts=list(counts),
             lanes={lane: _lane_backlog(by_lane[lane], work_s[lane], lane, nodes) for lane in (*LANES, DELAYED, PARKED)},
             tasks=tasks,
-            dispatched=dispatched,
             run_s={handler: sum(each) / len(each) for handler, each in measured.items()},
             missing=dict(sorted(missing.items())),
             filling={handler for node in nodes for handler in _handlers_filling(node.summary)},

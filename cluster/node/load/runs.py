@@ -5,58 +5,53 @@ The components that do the work keep the counts. This module only reads them, ev
 
 from __future__ import annotations
 
-import time
 from collections import Counter
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.load.run_history import RunHistory, RunTotals
 from quorate.cluster.values.views import HandlerRunsView, PeriodView, RunsView
 from quorate.executor import Executor, HandlerRuns
-from quorate.executor.internal_api import Histogram
 
 HANDLERS_MAX = 200  # reported by name; each costs a metrics system about forty series
 OTHERS = "(others)"
 
 
+@dataclass(eq=False)
 class NodeRuns:
     """Builds the `RunsView`.
 
     `submitted`, `retried` and `dead` (dead-lettered) return task counts by handler since the node started.
     """
 
-    def __init__(
-        self,
-        node: str,
-        executor: Executor,
-        *,
-        submitted: Callable[[], Mapping[str, int]],
-        retried: Callable[[], Mapping[str, int]],
-        dead: Callable[[], Mapping[str, int]],
-    ) -> None:
-        self._node, self._executor = node, executor
-        self._submitted, self._retried, self._dead = submitted, retried, dead
-        self._history = RunHistory()
+    node: str
+    executor: Executor
+    submitted: Callable[[], Mapping[str, int]]
+    retried: Callable[[], Mapping[str, int]]
+    dead: Callable[[], Mapping[str, int]]
+    _history: RunHistory = field(default_factory=RunHistory)
 
     def sample(self) -> None:
         """Sample the totals if that is due. One thread calls this about once a second."""
-        now_ms = int(time.time() * 1000)
+        now_ms = wall_clock_ms()
         if self._history.is_due(now_ms):
-            self._history.update(RunTotals.of(self._executor.runs().values()), now_ms)
+            self._history.update(RunTotals.of(self.executor.runs().values()), now_ms)
 
     def view(self, after_ms: int) -> RunsView:
         """Return the totals by handler, and the counts for each short period of time that began after `after_ms`."""
-        runs = self._executor.runs()
-        totals = RunTotals.of(runs.values())
+        runs = self.executor.runs()
+        periods = self._history.periods(RunTotals.of(runs.values()), after_ms)
         return RunsView(
-            node=self._node,
+            node=self.node,
             handlers=self._by_handler(runs),
-            periods=tuple(_period(begin_ms, one) for begin_ms, one in self._history.periods(totals, after_ms)),
+            periods=tuple(PeriodView(begin_ms=begin_ms, **_view_fields(one)) for begin_ms, one in periods),
         )
 
     def _by_handler(self, runs: Mapping[str, HandlerRuns]) -> tuple[HandlerRunsView, ...]:
         """Return the busiest handlers individually, and all others in one entry."""
-        submitted, retried, dead = self._submitted(), self._retried(), self._dead()
+        submitted, retried, dead = self.submitted(), self.retried(), self.dead()
         activity: Counter[str] = Counter({name: one.started for name, one in runs.items()})
         for counts in (submitted, retried, dead):
             activity.update(counts)
@@ -75,33 +70,17 @@ class NodeRuns:
 
 
 def _handler(name: str, totals: RunTotals, submitted: int, retried: int, dead: int) -> HandlerRunsView:
-    return HandlerRunsView(
-        handler=name,
-        submitted=submitted,
-        started=totals.started,
-        done=totals.done,
-        failed=totals.failed,
-        retried=retried,
-        dead=dead,
-        **_times(totals.runs, totals.waits),
-    )
+    return HandlerRunsView(handler=name, submitted=submitted, retried=retried, dead=dead, **_view_fields(totals))
 
 
-def _period(begin_ms: int, totals: RunTotals) -> PeriodView:
-    return PeriodView(
-        begin_ms=begin_ms,
-        started=totals.started,
-        done=totals.done,
-        failed=totals.failed,
-        **_times(totals.runs, totals.waits),
-    )
-
-
-def _times(runs: Histogram, waits: Histogram) -> dict[str, Any]:
-    """Return the fields of a view for the histograms of run times and waiting times."""
+def _view_fields(totals: RunTotals) -> dict[str, Any]:
+    """Return the fields that `HandlerRunsView` and `PeriodView` have in common."""
     return {
-        "run_counts": tuple(runs.counts),
-        "run_sum_s": runs.sum_s,
-        "wait_counts": tuple(waits.counts),
-        "wait_sum_s": waits.sum_s,
+        "started": totals.started,
+        "done": totals.done,
+        "failed": totals.failed,
+        "run_counts": tuple(totals.runs.counts),
+        "run_sum_s": totals.runs.sum_s,
+        "wait_counts": tuple(totals.waits.counts),
+        "wait_sum_s": totals.waits.sum_s,
     }

@@ -3,8 +3,10 @@
 Up to version 0.2, tasks were stored in other topics. An upgraded cluster *switches* once, to the single task topic. The
 ledger calls `apply` for each committed command, `freeze` to write a snapshot, and `load` to restore one.
 
-The version only ever rises. Until it is set, the table is left out of snapshots, so that version 0.2 can read them.
-From then on, nodes of older versions are refused when they connect.
+The version only ever rises. Until it is set, the table is left out of snapshots.
+
+Features of later releases need no switch. Their first use waits until `OtherNodes.older_than` names no node, because
+the table that stores them then refuses older nodes.
 """
 
 from __future__ import annotations
@@ -20,9 +22,11 @@ VERSION_OPCODE = 69
 LEGACY_VERSION = 2  # of a cluster that has not switched
 CLUSTER_VERSION = 3
 LINK_PROTOCOL = 2  # spoken by nodes that support CLUSTER_VERSION
-# The `protocol_min` of a table that has applied a command which version 0.4 added. See `OtherNodes.not_upgraded`.
+# The `protocol_min` of a table that has applied a command which version 0.4 added.
 LINK_PROTOCOL_0_4 = 3
-LINK_PROTOCOL_0_5 = 4  # the same for version 0.5; see `OtherNodes.before_0_5`
+LINK_PROTOCOL_0_5 = 4  # the same for version 0.5
+# By release: the link protocol that its nodes speak, and the field of a node's status that lists older nodes.
+RELEASES = {"0.4": (LINK_PROTOCOL_0_4, "not_upgraded"), "0.5": (LINK_PROTOCOL_0_5, "before_0_5")}
 
 
 def switch_command() -> list[Any]:
@@ -36,6 +40,7 @@ class VersionTable:
     name = "cluster_version"
     version = 1
     opcodes = (VERSION_OPCODE,)
+    protocol_min = LINK_PROTOCOL  # nodes of versions 0.1 and 0.2 cannot connect
 
     def __init__(self) -> None:
         self.cluster_version = LEGACY_VERSION
@@ -48,11 +53,6 @@ class VersionTable:
     def is_unused(self) -> bool:
         """Whether the ledger leaves this table out of snapshots."""
         return not self.is_switched
-
-    @property
-    def protocol_min(self) -> int:
-        """The oldest protocol version with which another node may connect."""
-        return LINK_PROTOCOL if self.is_switched else 0
 
     def apply(self, command: list[Any], context: Context) -> int:
         if command != switch_command():

@@ -14,6 +14,7 @@ from typing import Any
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
 from quorate.cluster.node.load.work_left import RunTotals
+from quorate.cluster.node.members.cluster_version import RELEASES
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.log.reasons import Waiting, reason_from_row, reason_to_row
 from quorate.cluster.values.log.topics import DEFAULT_LANE
@@ -54,8 +55,7 @@ class NodeNews:
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
-        not_upgraded: The result of `OtherNodes.not_upgraded`, or None if the node does not report it.
-        before_0_5: The same for `OtherNodes.before_0_5`.
+        older_than: The results of `OtherNodes.older_than`, for the releases that the node knows.
     """
 
     name: str = ""
@@ -75,23 +75,17 @@ class NodeNews:
     delayed: int | None = None
     dead: int = 0
     has_waiters: bool = False
-    not_upgraded: Sequence[str] | None = None
-    before_0_5: Sequence[str] | None = None
+    older_than: Mapping[str, Sequence[str]] = field(default_factory=dict)
 
 
 def encode_news(news: NodeNews) -> bytes:
-    """Encode a status as JSON.
-
-    A node of Quorate 0.2 forwards tasks to peers whose status has a "reads" field. That field is deliberately not
-    written, so that no tasks are forwarded here.
-    """
+    """Encode a status as JSON."""
     index = news.index
     data = {
         "name": news.name,
         "api": news.api,
         "waiters": news.has_waiters,
-        "not_upgraded": news.not_upgraded,
-        "before_0_5": news.before_0_5,
+        **{name: news.older_than.get(release) for release, (_, name) in RELEASES.items()},
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "absent": list(news.absent[:HANDLERS_MAX]),
@@ -181,7 +175,7 @@ def decode_news(status: bytes) -> NodeNews:
     """Decode a status. The result is empty if the peer has just started or its status cannot be read."""
     try:
         data = json.loads(status or b"{}")
-        index = _decode_index(*data["index"]) if "index" in data else _decode_parked(*data.get("parked", ({}, 0)))
+        index = _decode_index(*data["index"]) if "index" in data else IndexSummary()
         return NodeNews(
             name=str(data.get("name", "")),
             api=str(data.get("api", "")),
@@ -201,8 +195,11 @@ def decode_news(status: bytes) -> NodeNews:
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
-            not_upgraded=None if data.get("not_upgraded") is None else tuple(map(str, data["not_upgraded"])),
-            before_0_5=None if data.get("before_0_5") is None else tuple(map(str, data["before_0_5"])),
+            older_than={
+                release: tuple(map(str, data[name]))
+                for release, (_, name) in RELEASES.items()
+                if data.get(name) is not None
+            },
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))
@@ -223,14 +220,4 @@ def _decode_index(counts: Any, partitions: Any, index_bytes: int, cached_bytes: 
         partitions=tuple(map(int, partitions)),
         index_bytes=int(index_bytes),
         cached_bytes=int(cached_bytes),
-    )
-
-
-def _decode_parked(tasks: Mapping[str, int], _partitions: int) -> IndexSummary:
-    """Decode the "parked" field, which Quorate 0.2 sends instead of "index".
-
-    It counts only the tasks that are waiting because their handler is missing, by handler name.
-    """
-    return IndexSummary(
-        counts=tuple(_NO_TASKS._replace(handler=str(name), waiting=int(count)) for name, count in tasks.items())
     )

@@ -6,9 +6,7 @@ receives them.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-
-from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4, LINK_PROTOCOL_0_5
+from quorate.cluster.node.members.cluster_version import RELEASES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.consensus import KeyService
@@ -21,7 +19,7 @@ class OtherNodes:
     """One thread calls `refresh` about once a second. Any thread may call the other methods.
 
     Attributes:
-        are_upgraded: Whether `not_upgraded` was empty at the last `refresh`.
+        are_upgraded: Whether no node was older than 0.4 at the last `refresh`.
     """
 
     def __init__(self, ledger: KeyService) -> None:
@@ -38,19 +36,13 @@ class OtherNodes:
         """Return the other nodes' handlers, as of the last `refresh`."""
         return self._directory
 
-    def not_upgraded(self) -> list[str]:
-        """Return the nodes that run, or may run, a version before 0.4.
+    def older_than(self, release: str) -> list[str]:
+        """Return the nodes that run, or may run, a version before this one of the `RELEASES`.
 
-        The first use of a command that 0.4 added must wait until there are none, because it shuts them out. A node
-        that is down does not count once its session has closed.
+        The first use of a feature that the release added must wait until there are none, because it shuts them out. A
+        node that is down does not count once its session has closed.
         """
-        return self._older_than(LINK_PROTOCOL_0_4, lambda news: news.not_upgraded)
-
-    def before_0_5(self) -> list[str]:
-        """Return the nodes that run, or may run, a version before 0.5. See `not_upgraded`."""
-        return self._older_than(LINK_PROTOCOL_0_5, lambda news: news.before_0_5)
-
-    def _older_than(self, protocol_min: int, report_in: Callable[[NodeNews], Sequence[str] | None]) -> list[str]:
+        protocol_min, _ = RELEASES[release]
         ledger, own = self._ledger, self._ledger.statistics().node
         protocols = ledger.peer_protocols()
         found = {peer for peer, protocol in protocols.items() if protocol < protocol_min}
@@ -59,7 +51,7 @@ class OtherNodes:
         # A non-voting node is connected only to the voters, so it relies on their reports.
         statuses = ledger.peer_status()
         for voter in protocols:
-            reported = report_in(decode_news(statuses[voter][1])) if voter in statuses else None
+            reported = decode_news(statuses[voter][1]).older_than.get(release) if voter in statuses else None
             found.update([voter] if reported is None else reported)
         return sorted(found - {own})
 
@@ -72,5 +64,5 @@ class OtherNodes:
         statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._ledger.peer_status().items())
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
         self._directory = HandlerDirectory.of([news for _, _, news in recent])
-        self.are_upgraded = not self.not_upgraded()
+        self.are_upgraded = not self.older_than("0.4")
         return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

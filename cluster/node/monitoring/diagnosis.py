@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from quorate.cluster.node.monitoring.health import is_upgrade_stalled, ledger_loss, pending_upgrade, problems_of
+from quorate.cluster.node.monitoring.health import ledger_loss, problems_of
 from quorate.cluster.node.queues.queue_counts import OTHERS
 from quorate.cluster.values.log.reasons import FAULTS, Cause
 from quorate.cluster.values.views import MachineView, NodeView, QueueView
@@ -45,11 +45,8 @@ def diagnose(
     """Return the findings, errors first. The clock readings in `machines` must refer to the same moment."""
     found = [Finding(is_wrong=one.is_wrong, about=one.about, sentence=one.sentence) for one in problems_of(nodes)]
     found += [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines), *_queues(queues, now)]
-    found += [
-        Finding(is_wrong=is_upgrade_stalled(nodes), about="cluster", sentence=line) for line in pending_upgrade(nodes)
-    ]
     if lines := ledger_loss(nodes):
-        found.append(Finding(is_wrong=False, about="cluster", sentence=f"{lines[0]} see `quorate status`"))
+        found.append(_warning("cluster", f"{lines[0]} see `quorate status`"))
     for machine in machines:
         found += [*_machine(machine, now), *_adjustments(machine)]
     return sorted(found, key=lambda one: not one.is_wrong)
@@ -60,29 +57,20 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
     answered = {node.peer for node in nodes}
     missing = {other.peer: other.name for node in nodes for other in node.peers if other.peer not in answered}
     for peer, name in sorted(missing.items()):
-        yield Finding(
-            is_wrong=True,
-            about=name or peer,
-            sentence=f"the node is not responding: check its log and start it, or remove it with `quorate member remove {peer}`",
-        )
+        advice = f"check its log and start it, or remove it with `quorate member remove {peer}`"
+        yield _error(name or peer, f"the node is not responding: {advice}")
     for node in nodes:
         if not node.ready:
             why = node.why_not_ready or "see its log, or /readyz on its --probes address"
-            yield Finding(is_wrong=True, about=node.name, sentence=f"the node is not ready: {why}")
+            yield _error(node.name, f"the node is not ready: {why}")
         for error in node.start_errors:
-            yield Finding(is_wrong=True, about=node.name, sentence=error)
+            yield _error(node.name, error)
         for other in node.peers:
             if other.peer in answered and not other.connected:
-                yield Finding(
-                    is_wrong=True,
-                    about=node.name,
-                    sentence=f"the node is not connected to {other.name or other.peer} at {other.peer}: "
-                    "check the network, firewalls and certificates",
-                )
+                sentence = f"the node is not connected to {other.name or other.peer} at {other.peer}"
+                yield _error(node.name, f"{sentence}: check the network, firewalls and certificates")
     if nodes and not any(node.is_leader for node in nodes):
-        yield Finding(
-            is_wrong=True, about="cluster", sentence="there is no leader: start enough voters to form a quorum"
-        )
+        yield _error("cluster", "there is no leader: start enough voters to form a quorum")
 
 
 def _queues(queues: Sequence[QueueView], now: datetime) -> Iterator[Finding]:
@@ -91,18 +79,18 @@ def _queues(queues: Sequence[QueueView], now: datetime) -> Iterator[Finding]:
         about, tasks = f"handler {queue.handler}", f"{queue.waiting:,} {'task' if queue.waiting == 1 else 'tasks'}"
         is_old = 0 < queue.since_ms < 1000 * (now.timestamp() - STALL_S)
         if any(queue.reason == cause.queue_code for cause in FAULTS):
-            yield Finding(is_wrong=True, about=about, sentence=f"{tasks} cannot start: {queue.detail}")
+            yield _error(about, f"{tasks} cannot start: {queue.detail}")
         elif is_old and queue.reason in (Cause.NO_WORKER.queue_code, Cause.OUTAGE.queue_code):
-            yield Finding(is_wrong=False, about=about, sentence=f"{tasks} cannot start: {queue.detail}")
+            yield _warning(about, f"{tasks} cannot start: {queue.detail}")
         elif is_old and queue.waiting and not (queue.reason or queue.running) and queue.handler != OTHERS:
             sentence = f"the queue is stalled with {tasks}, and no node reports a reason: see the nodes' logs"
-            yield Finding(is_wrong=False, about=about, sentence=sentence)
+            yield _warning(about, sentence)
 
 
 def _adjustments(machine: MachineView) -> Iterator[Finding]:
     """Find the handlers whose concurrency a node has lowered, or whose workers it keeps replacing."""
     for handler, why in sorted(machine.adjustments.items()):
-        yield Finding(is_wrong=False, about=f"handler {handler}", sentence=f"on {machine.node}, {why}")
+        yield _warning(f"handler {handler}", f"on {machine.node}, {why}")
 
 
 def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
@@ -115,15 +103,11 @@ def _differences(machines: Sequence[MachineView]) -> Iterator[Finding]:
     for name, by_value in values.items():
         if len(by_value) > 1:
             listing = ", ".join(f"{value} on {' and '.join(nodes)}" for value, nodes in sorted(by_value.items()))
-            is_version = name == "version"
-            advice = (
-                "finish the rolling upgrade"
-                if is_version
-                else f"restart all nodes with the same --{name.replace('_', '-')}"
-            )
-            yield Finding(
-                is_wrong=not is_version, about="cluster", sentence=f"{name} differs between nodes ({listing}): {advice}"
-            )
+            sentence = f"{name} differs between nodes ({listing})"
+            if name == "version":
+                yield _warning("cluster", f"{sentence}: finish the rolling upgrade")
+            else:
+                yield _error("cluster", f"{sentence}: restart all nodes with the same --{name.replace('_', '-')}")
 
 
 def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
@@ -133,21 +117,15 @@ def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
     first, last = by_clock[0], by_clock[-1]
     apart_ms = last.now_ms - first.now_ms
     if apart_ms > CLOCKS_APART_MS:
-        yield Finding(
-            is_wrong=apart_ms > CLOCKS_FAR_APART_MS,
-            about="cluster",
-            sentence=f"the clock of {last.node} is {apart_ms / 1000:.1f} s ahead of {first.node}: synchronize the clocks with NTP",
-        )
+        finding = _error if apart_ms > CLOCKS_FAR_APART_MS else _warning
+        skew = f"the clock of {last.node} is {apart_ms / 1000:.1f} s ahead of {first.node}"
+        yield finding("cluster", f"{skew}: synchronize the clocks with NTP")
 
 
 def _topics(machines: Sequence[MachineView]) -> Iterator[Finding]:
-    problems = sorted({problem for machine in machines for problem in machine.topics})
-    if problems:
-        yield Finding(
-            is_wrong=True,
-            about="Kafka",
-            sentence=f"{len(problems)} topics are missing or misconfigured, for example {problems[0]}: run `quorate topics` for details",
-        )
+    if problems := sorted({problem for machine in machines for problem in machine.topics}):
+        sentence = f"{len(problems)} topics are missing or misconfigured, for example {problems[0]}"
+        yield _error("Kafka", f"{sentence}: run `quorate topics` for details")
 
 
 def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
@@ -167,10 +145,7 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
             "free some space, because a node with a full disk cannot write its ledger",
             is_wrong=free < DISK_FREE_MIN,
         )
-    if (
-        machine.descriptors_max < DESCRIPTORS_MIN
-        or machine.descriptors > DESCRIPTORS_SHARE_MAX * machine.descriptors_max
-    ):
+    if machine.descriptors_max < max(DESCRIPTORS_MIN, machine.descriptors / DESCRIPTORS_SHARE_MAX):
         yield finding(
             f"the limit on open files is {machine.descriptors_max}, and {machine.descriptors} are open: "
             "raise `ulimit -n`, or LimitNOFILE= in the systemd unit",
@@ -194,3 +169,11 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
                 "create a new one with `quorate certs node`; the node loads it without a restart",
                 is_wrong=expires_at <= now,
             )
+
+
+def _error(about: str, sentence: str) -> Finding:
+    return Finding(is_wrong=True, about=about, sentence=sentence)
+
+
+def _warning(about: str, sentence: str) -> Finding:
+    return Finding(is_wrong=False, about=about, sentence=sentence)

@@ -1,8 +1,8 @@
 """Summarizes the cluster's health from the reports of its nodes, for `quorate status`.
 
-The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, no upgrade is
-stalled, and neither Kafka nor a disk holds up tasks. Dead-lettered tasks, tasks that may have taken effect twice, and
-handlers that are missing or whose workers cannot start are reported but do not count against it.
+The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, and neither
+Kafka nor a disk holds up tasks. Dead-lettered tasks, tasks that may have taken effect twice, and handlers that are
+missing or whose workers cannot start are reported but do not count against it.
 
 A node's `peer` is its Raft address.
 """
@@ -45,7 +45,7 @@ def health(views: Sequence[NodeView]) -> Health:
     counts = {name: max((view.counters.get(name, 0) for view in views), default=0) for name in COUNTED}
     leader_text = f"the leader is {leader}" if leader else "there is no leader"
     problems = problems_of(views)
-    is_held_up = counts["in_doubt"] or is_upgrade_stalled(views) or any(one.is_wrong for one in problems)
+    is_held_up = counts["in_doubt"] or any(one.is_wrong for one in problems)
     return Health(
         is_well=0 < len(members) == ready and bool(leader) and not is_held_up,
         nodes=len(members),
@@ -61,7 +61,6 @@ def health(views: Sequence[NodeView]) -> Health:
                 for view in views
                 if view.drain
             ),
-            *pending_upgrade(views),
             *ledger_loss(views),
             *(f"{counts[name]} {message}" for name, message in COUNTED.items() if counts[name]),
         ),
@@ -75,30 +74,6 @@ def problems_of(views: Sequence[NodeView]) -> list[ProblemView]:
         for problem in view.problems:
             nodes.setdefault(problem, []).append(view.name)
     return [replace(one, sentence=f"{one.sentence} (reported by {', '.join(names)})") for one, names in nodes.items()]
-
-
-def is_upgrade_stalled(views: Sequence[NodeView]) -> bool:
-    """Return whether an upgrade waits only for nodes that do not respond, so that no node runs tasks."""
-    awaited = _awaited(views)
-    return bool(awaited) and awaited.isdisjoint(view.peer for view in views)
-
-
-def pending_upgrade(views: Sequence[NodeView]) -> tuple[str, ...]:
-    """Return the line that names the nodes that hold up a rolling upgrade, or nothing."""
-    if not (awaited := _awaited(views)):
-        return ()
-    names = {one.peer: one.name for view in views for one in view.peers if one.name}
-    names |= {view.peer: view.name for view in views}
-    nodes = ", ".join(f"{names[peer]} ({peer})" if peer in names else peer for peer in sorted(awaited))
-    return (
-        f"the upgrade is waiting for {nodes}, and upgraded nodes run no tasks until it finishes: "
-        "start every node with the new version, or run `quorate member finish-upgrade`",
-    )
-
-
-def _awaited(views: Sequence[NodeView]) -> set[str]:
-    """Return the addresses of the nodes that a rolling upgrade is waiting for."""
-    return {peer for view in views for peer in view.upgrade_waits_for}
 
 
 def ledger_loss(views: Sequence[NodeView]) -> tuple[str, ...]:

@@ -6,7 +6,6 @@ import os
 import platform
 import shutil
 import sys
-import time
 from collections.abc import Iterable
 from datetime import datetime
 from importlib import metadata
@@ -14,6 +13,7 @@ from pathlib import Path
 
 import psutil
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.node.all_tables import new_tables
@@ -69,7 +69,7 @@ def inspect_machine(
         kafka_trouble=kafka_error,
         topics=topics,
         sources=tuple(sources),
-        now_ms=time.time_ns() // 1_000_000,  # last, as the caller compares it with the time of the response
+        now_ms=wall_clock_ms(),  # last, as the caller compares it with the time of the response
     )
 
 

@@ -8,24 +8,25 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import fields, replace
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
 from quorate.cluster.kafka.access.problems import KafkaProblems
-from quorate.cluster.node.handlers.labels_table import LabelsTable, routing_labels
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.handlers.labels_table import routing_labels
 from quorate.cluster.node.limits.drains import drained_nodes
-from quorate.cluster.node.limits.limits_table import LimitsState
+from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.cluster.node.monitoring.machine import inspect_machine
 from quorate.cluster.node.partitions.drain import Drain
+from quorate.cluster.node.permits.named_view import named_limits
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.formats.owner_record import LedgerLoss
-from quorate.cluster.values.log.queues import IndexSummary
 from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
-from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import (
     BacklogView,
     LabelView,
@@ -34,7 +35,6 @@ from quorate.cluster.values.views import (
     LimitsView,
     MachineView,
     MemberView,
-    NamedLimitView,
     NodeView,
     PeerView,
     ProblemView,
@@ -43,8 +43,7 @@ from quorate.cluster.values.views import (
     RunningView,
     SourceView,
 )
-from quorate.consensus import KeyService
-from quorate.executor import Executor, ExecutorStatistics
+from quorate.executor import ExecutorStatistics
 
 RUNNING_MAX = 20  # running tasks that are listed individually
 REASONS_MAX = 500  # scheduling decisions that are listed
@@ -63,59 +62,39 @@ class Counted(Protocol):
     def counters(self) -> Mapping[str, int]: ...
 
 
+@dataclass(eq=False)
 class NodeViews:
     """Builds the views.
 
     Args:
-        settings: The node's settings.
-        ledger: The ledger.
-        executor: The node's executor.
+        context: The parts that the whole node shares.
+        flow: Has the task counts and size of the index.
         submits: Accepts submits, and knows the cluster's backlog.
-        limits: Returns the limits, pauses and drains that operators have set.
-        labels: The lanes that the nodes have measured for each handler.
-        named_limits: Returns the limits that handlers declare.
         why_not_ready: Returns why the node is not ready, or "" if it is.
         counted: The parts whose counters are reported.
-        summary: Returns the task counts and size of the index.
-        lane_for: Returns the lane of a handler and task kind.
         drain: Tracks how far this node has been drained.
         problems: The node's lasting problems with Kafka.
         loss: Returns the record of a lost ledger that the current one replaced, if any.
     """
 
-    def __init__(
-        self,
-        settings: NodeSettings,
-        ledger: KeyService,
-        executor: Executor,
-        submits: Submits,
-        limits: Callable[[], LimitsState],
-        labels: LabelsTable,
-        *,
-        named_limits: Callable[[], tuple[NamedLimitView, ...]],
-        why_not_ready: Callable[[], str],
-        counted: Sequence[Counted],
-        summary: Callable[[], IndexSummary],
-        lane_for: Callable[[str, str], str],
-        drain: Drain,
-        problems: KafkaProblems,
-        loss: Callable[[], LedgerLoss | None],
-    ) -> None:
-        self._settings, self._ledger, self._executor = settings, ledger, executor
-        self._submits, self._why_not_ready = submits, why_not_ready
-        self._limits, self._labels, self._counted = limits, labels, counted
-        self._named_limits = named_limits
-        self._summary, self._lane_for, self._drain = summary, lane_for, drain
-        self._problems, self._loss, self._started_at = problems, loss, time.monotonic()
+    context: NodeContext
+    flow: FlowThread
+    submits: Submits
+    why_not_ready: Callable[[], str]
+    counted: Sequence[Counted]
+    drain: Drain
+    problems: KafkaProblems
+    loss: Callable[[], LedgerLoss | None]
+    _started_at: float = field(default_factory=time.monotonic)
 
     def node(self) -> NodeView:
         """Describe this node: its readiness, Raft state, lanes, peers and counters."""
-        ledger_stats = self._ledger.statistics()
-        executor_stats = self._executor.statistics()
-        peer_statuses = {peer: decode_news(status) for peer, (_, status) in self._ledger.peer_status().items()}
-        settings = self._settings
-        certificate_expiry = self._ledger.certificate_ends
-        why_not_ready = self._why_not_ready()
+        ledger_stats = self.context.ledger.statistics()
+        executor_stats = self.context.executor.statistics()
+        peer_statuses = {peer: decode_news(status) for peer, (_, status) in self.context.ledger.peer_status().items()}
+        settings = self.context.settings
+        certificate_expiry = self.context.ledger.certificate_ends
+        why_not_ready = self.why_not_ready()
         if not why_not_ready and not ledger_stats.ready:
             has_leader = ledger_stats.leader is not None
             why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
@@ -140,14 +119,14 @@ class NodeViews:
             state_hash=ledger_stats.state_hash,
             kafka=settings.kafka,
             worker_pids=executor_stats.workers,
-            handlers=tuple(sorted(self._executor.handlers)),
+            handlers=tuple(sorted(self.context.executor.handlers)),
             lanes=self._lanes(executor_stats),
             peers=tuple(peers),
             counters={
-                **{name: count for part in self._counted for name, count in part.counters.items()},
+                **{name: count for part in self.counted for name, count in part.counters.items()},
                 "uptime_s": int(time.monotonic() - self._started_at),
-                "index_bytes": self._summary().index_bytes,
-                "cached_bytes": self._summary().cached_bytes,
+                "index_bytes": self.flow.summary.index_bytes,
+                "cached_bytes": self.flow.summary.cached_bytes,
                 "in_doubt": ledger_stats.in_doubt_count,
                 "double_effects": ledger_stats.double_effect_count,
                 "ledger_entries": ledger_stats.log_length,
@@ -155,26 +134,28 @@ class NodeViews:
                 "ledger_flush_us": int(ledger_stats.flush_s * 1_000_000),
             },
             certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
-            drain=self._drain.state.value,
+            drain=self.drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
-            problems=(*_disk_problems(self._ledger.disk_full), *self._problems.current()),
+            problems=(*_disk_problems(self.context.ledger.disk_full), *self.problems.current()),
             start_errors=tuple(
-                f"{each.source.name}: {error}" for each in self._executor.sources() for error in each.start_errors
+                f"{each.source.name}: {error}"
+                for each in self.context.executor.sources()
+                for error in each.start_errors
             ),
         )
 
     def _recent_loss_ms(self) -> int:
         """Return when a lost ledger was replaced, or 0 unless that was within `LOSS_REPORTED_S`."""
-        loss = self._loss()
+        loss = self.loss()
         return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
         """Inspect this node's machine. `sources` are its handler sources."""
-        adjustments = dict(self._executor.statistics().adjustments)
+        adjustments = dict(self.context.executor.statistics().adjustments)
         machine = inspect_machine(
-            self._settings,
-            nodes=len(self._ledger.members()),
-            certificate_ends=self._ledger.certificate_ends,
+            self.context.settings,
+            nodes=len(self.context.ledger.members()),
+            certificate_ends=self.context.ledger.certificate_ends,
             sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN_STATES],
             timeout_s=timeout_s,
             is_running=True,
@@ -183,11 +164,11 @@ class NodeViews:
 
     def members(self) -> list[MemberView]:
         """List the nodes that vote in Raft, and the connected non-voting nodes."""
-        ledger_stats = self._ledger.statistics()
+        ledger_stats = self.context.ledger.statistics()
         voters = ledger_stats.members
-        drained = drained_nodes(self._limits())
+        drained = drained_nodes(self.context.limits.state())
         # The ledger still lists a removed node for a few seconds, so show non-voting nodes only while connected.
-        connected = self._ledger.linked() | {ledger_stats.node}
+        connected = self.context.ledger.linked() | {ledger_stats.node}
         return [
             MemberView(
                 node=node,
@@ -196,17 +177,17 @@ class NodeViews:
                 without_vote=node not in voters,
                 drained=node in drained,
             )
-            for node in self._ledger.nodes()
+            for node in self.context.ledger.nodes()
             if node in voters or node in connected
         ]
 
     def lanes(self, *, with_reasons: bool) -> LanesView:
         """Describe this node's lanes and the cluster's backlog. `with_reasons` adds recent scheduling decisions."""
-        executor_stats = self._executor.statistics()
-        paused = self._limits().paused_lanes()
-        backlogs = [(lane, self._submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
+        executor_stats = self.context.executor.statistics()
+        paused = self.context.limits.state().paused_names(Kind.LANE)
+        backlogs = [(lane, self.submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
         return LanesView(
-            node=self._settings.name,
+            node=self.context.settings.name,
             lanes=self._lanes(executor_stats),
             runners=tuple(_view(RunnerView, runner, form=runner.form.value) for runner in executor_stats.runners),
             backlog=tuple(
@@ -220,8 +201,10 @@ class NodeViews:
                 for lane, backlog in backlogs
             ),
             reasons=self._reasons() if with_reasons else (),
-            longest=tuple(_view(RunningView, one, lane=one.lane.value) for one in self._executor.longest(RUNNING_MAX)),
-            backlog_ms=self._submits.cluster_backlog().complete_ms,
+            longest=tuple(
+                _view(RunningView, one, lane=one.lane.value) for one in self.context.executor.longest(RUNNING_MAX)
+            ),
+            backlog_ms=self.submits.cluster_backlog().complete_ms,
         )
 
     def labels(self) -> list[LabelView]:
@@ -230,29 +213,32 @@ class NodeViews:
         Each node measures its own labels. Nodes can disagree, so `LabelView.routes` says whether the cluster actually
         sends the tasks to the label's lane.
         """
-        rows = self._labels.rows
-        lane_in_use = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
+        rows = self.context.labels.table.rows
+        in_use = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
         return [
             _view(
                 LabelView,
                 label,
                 node=key.node,
                 lane=label.lane.value,
-                routes=label.lane is lane_in_use[key.handler, key.kind],
+                routes=label.lane is in_use[key.handler, key.kind],
             )
             for key, label in sorted(rows.items())
         ]
 
-    def limits(self) -> LimitsView:
-        return limits_view(self._limits(), self._named_limits())
+    def limits(self, tenants: Collection[str]) -> LimitsView:
+        context, now_ms = self.context, int(1000 * time.time())
+        handlers, others = context.executor.handlers, context.others.directory()
+        named = named_limits(handlers, others, context.limits.rules(), context.permits, now_ms, tenants)
+        return limits_view(context.limits.state(), named)
 
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
         """Describe each lane. Its waiting tasks are those in the index plus those queued in the executor."""
-        paused = self._limits().paused_handlers()
-        undeployed = self._submits.cluster_backlog().missing  # handlers that no node has
+        paused = self.context.limits.state().paused_names(Kind.HANDLER)
+        undeployed = self.submits.cluster_backlog().missing  # handlers that no node has
         runnable_queues = [
-            (self._lane_for(queue.handler, queue.kind), queue)
-            for queue in self._summary().counts
+            (self.context.labels.lane_for(queue.handler, queue.kind), queue)
+            for queue in self.flow.summary.counts
             if queue.waiting and queue.handler not in paused and queue.handler not in undeployed
         ]
         views = []
@@ -272,7 +258,7 @@ class NodeViews:
         offset_s = time.time() - time.monotonic()
         return tuple(
             _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))
-            for one in list(self._executor.reasons())[-REASONS_MAX:]
+            for one in list(self.context.executor.reasons())[-REASONS_MAX:]
         )
 
 

@@ -8,14 +8,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
+from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.ordering.bursts import ROWS_MAX, Revision, close
 from quorate.cluster.values.log.queues import QueueId
 
 REPEAT_S = 0.5  # a command may be lost
-
-Name = TypeVar("Name")
 
 
 @dataclass(slots=True)
@@ -64,7 +63,7 @@ class BurstClosing:
 
     def release(self, order: int, key: int) -> None:
         """Undo one call of `hold`."""
-        _add(self._held[order], key, -1)
+        add_count(self._held[order], key, -1)
         if not self._held[order]:
             del self._held[order]
 
@@ -92,12 +91,6 @@ class BurstClosing:
         return [close(rows[first : first + ROWS_MAX]) for first in range(0, len(rows), ROWS_MAX)]
 
     def _count(self, queue: QueueId, change: int) -> None:
-        _add(self.by_queue, queue, change)
+        add_count(self.by_queue, queue, change)
         for tenant in (queue.tenant, None):
-            _add(self._by_tenant, (queue.handler, tenant), change)
-
-
-def _add(counts: Counter[Name], name: Name, change: int) -> None:
-    counts[name] += change
-    if not counts[name]:
-        del counts[name]
+            add_count(self._by_tenant, (queue.handler, tenant), change)

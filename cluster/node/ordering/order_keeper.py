@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import time
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.ordering.order_upkeep import BurstUpkeep, OrderUpkeep
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.consensus import KeyService
@@ -30,6 +31,6 @@ class OrderKeeper:
         if raft.term != self._term:
             self._term, self._upkeep = raft.term, OrderUpkeep(self._table, self._ledger.executed)
             self._burst_upkeep = BurstUpkeep(self._table.bursts, self._ledger.executed)
-        now, wall_ms = time.monotonic(), time.time_ns() // 1_000_000
+        now, wall_ms = time.monotonic(), wall_clock_ms()
         for command in (*self._upkeep.poll(now), *self._burst_upkeep.poll(now, wall_ms)):
             self._ledger.command_future(command)

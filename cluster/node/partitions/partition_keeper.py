@@ -27,10 +27,11 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
 from typing import Any, Protocol
 
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.reachability import is_refused, responsive_peers
 from quorate.cluster.node.partitions.absences import Absences
@@ -38,7 +39,7 @@ from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
 from quorate.cluster.node.partitions.partitions_table import NUMBERS_MAX, PartitionsTable, evict_command
 from quorate.cluster.values.log.ownership import Grant, PartitionReader
-from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.watched_thread import Failed, WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 
 IDLE_S = 0.1
@@ -62,28 +63,25 @@ class PartitionKeeper:
     """Volunteers for partitions and passes the grants to the readers. Any thread may use its public members.
 
     Args:
-        node: This node's peer address.
-        ledger: The started key service, which replicates `table` and `version`.
+        context: The parts that the whole node shares. Its ledger is started, and replicates `table` and `version`.
         table: The partitions table.
-        version: The cluster version. Nothing is proposed until an upgrade from version 0.1 or 0.2 has finished.
+        version: The cluster version. Nothing is proposed before the switch (`topics/upgrade.py`).
         scanner: The reader of the task topic.
         others: The readers of the topics for delayed tasks.
         is_new_cluster: Whether no earlier version has consumed these topics.
-        failed: Called if a thread dies.
     """
 
     def __init__(
         self,
-        node: str,
-        ledger: KeyService,
+        context: NodeContext,
         table: PartitionsTable,
         version: VersionTable,
         scanner: CountingReader,
         others: Sequence[CountingReader] = (),
         *,
         is_new_cluster: bool,
-        failed: Callable[[BaseException], None],
     ) -> None:
+        node, ledger, failed = context.settings.listen, context.ledger, context.failed
         self._node, self._ledger, self._table, self._version = node, ledger, table, version
         self._scanner, self._readers, self._is_new_cluster = scanner, (scanner, *others), is_new_cluster
         self._node_grants = NodeGrants()
@@ -128,11 +126,6 @@ class PartitionKeeper:
         """Set whether an operator has drained this node. A drained node owns partitions only as a last resort."""
         self._is_drained = is_drained
         self._wake.set()
-
-    @property
-    def numbers(self) -> list[int]:
-        """The partition numbers that this node owns now, including those that it is handing over."""
-        return sorted(self._assigned)
 
     @property
     def has_drained(self) -> bool:
@@ -245,9 +238,7 @@ class OwnerWatch(WatchedThread):
     It is a thread of its own because probing a port can block. `node` is this node.
     """
 
-    def __init__(
-        self, node: str, ledger: KeyService, table: PartitionsTable, failed: Callable[[BaseException], None]
-    ) -> None:
+    def __init__(self, node: str, ledger: KeyService, table: PartitionsTable, failed: Failed) -> None:
         super().__init__("owner-watch", self._watch, failed)
         self._node, self._ledger, self._table, self._absences = node, ledger, table, Absences()
 

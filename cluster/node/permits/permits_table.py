@@ -4,7 +4,8 @@ The table does not know the limits. Each command names the subjects and their si
 is `[OPCODE, session, number, now_ms, updates, takes]`:
 
 - An *update* is `[subject, held, spent, places]`: the units that the session now holds, pairs of an expiry time and the
-  units that it has spent, and pairs of a waiter and the units that it needs, where 0 leaves the line.
+  units that it has spent, and pairs of a waiter and the units that it needs, where 0 leaves the line. Since version
+  0.5, the spent units may be negative, as a refund. A snapshot then ends with an empty piece.
 - A *take* is `[waiter, needs, costs]`: its position in the lines, `[subject, size, is_weighted]` for each limit, and
   the cost of each task. A waiter with that number leaves the lines.
 
@@ -24,7 +25,7 @@ from typing import Any
 import msgpack
 
 from quorate.cluster.node.limits.limit_pauses import LimitPauses
-from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_4, LINK_PROTOCOL_0_5
 from quorate.cluster.node.permits.needs import period_ms_of, units_of
 from quorate.cluster.node.permits.rate_clock import RateClock
 from quorate.cluster.node.permits.usage import NUMBER_MAX, UNUSED, Usage, from_row, to_row
@@ -68,7 +69,7 @@ class PermitsTable:
     opcodes = (OPCODE,)
 
     def __init__(self) -> None:
-        self.is_unused = True
+        self.is_unused, self._has_refunds = True, False
         self.newest_ms, self.clock = 0, RateClock()
         self.pauses = LimitPauses(on_resume=self._wake_all)
         self.changes: deque[str] = deque()
@@ -78,7 +79,7 @@ class PermitsTable:
 
     @property
     def protocol_min(self) -> int:
-        return 0 if self.is_unused else LINK_PROTOCOL_0_4
+        return 0 if self.is_unused else LINK_PROTOCOL_0_5 if self._has_refunds else LINK_PROTOCOL_0_4
 
     def usage(self, subject: str) -> Usage:
         return self._usages.get(subject, UNUSED)
@@ -118,11 +119,11 @@ class PermitsTable:
         usages = list(self._usages.items())
         pieces = (usages[first : first + PIECE_SUBJECTS] for first in range(0, len(usages), PIECE_SUBJECTS))
         rows = ([[subject, *to_row(usage)] for subject, usage in piece] for piece in pieces)
-        return (bytes(msgpack.packb(piece)) for piece in chain([sessions], rows))
+        return (bytes(msgpack.packb(piece)) for piece in chain([sessions], rows, [[]] * self._has_refunds))
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
         head, *rest = map(msgpack.unpackb, pieces) if pieces else [[]]
-        rows = chain.from_iterable(rest)
+        rows, self._has_refunds = chain.from_iterable(rest), [] in rest
         usages = OrderedDict((subject, from_row(period_ms_of(subject), *row)) for subject, *row in rows)
         sessions = {session: _Session(number, answer) for session, number, answer in head}
         for subject, usage in usages.items():
@@ -141,6 +142,7 @@ class PermitsTable:
     ) -> None:
         usage = self.usage(subject).with_held(session, held)
         for expiry_ms, units in spent:
+            self._has_refunds |= units < 0
             usage = usage.with_spent(expiry_ms, units, period_ms_of(subject), now_ms)
         for waiter, units in places if self.has_room_for(subject) else ():
             usage = usage.with_place((waiter, session), units)
@@ -199,7 +201,14 @@ def _is_valid(command: list[Any]) -> bool:
 def _is_update(row: object) -> bool:
     match row:
         case [str(subject), held, list(spent), list(places)] if _SUBJECT.fullmatch(subject) and _are_numbers([held]):
-            return all(type(pair) is list and len(pair) == 2 and _are_numbers(pair) for pair in (*spent, *places))
+            return all(_is_pair(pair, -NUMBER_MAX) for pair in spent) and all(_is_pair(pair, 0) for pair in places)
+    return False
+
+
+def _is_pair(row: object, units_min: int) -> bool:
+    match row:
+        case [number, units] if type(units) is int:
+            return _are_numbers([number]) and units_min <= units <= NUMBER_MAX
     return False
 
 

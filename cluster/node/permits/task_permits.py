@@ -10,7 +10,7 @@ start, so that a long task does not lower the rate.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.needs import Need
@@ -25,12 +25,17 @@ LOOK_S = 0.25  # the interval at which the running tasks are examined
 
 @dataclass(slots=True)
 class _Permit:
-    """`needs` has the limits whose units are still held."""
+    """`needs` has the limits whose units are still held, and `spent` the rates with the expiry of their units.
+
+    `real_cost` is the handler's correction of `cost`, which only rates use.
+    """
 
     session: int
     handler: str
     cost: int
+    real_cost: int
     needs: Sequence[Need]
+    spent: list[tuple[Need, int]] = field(default_factory=list)
     has_run: bool = False
     is_missing: bool = False
 
@@ -51,7 +56,7 @@ class TaskPermits:
         return key in self._permits
 
     def issue(self, origin: RecordOrigin, offset: int, key: int, cost: int, needs: Sequence[Need]) -> None:
-        self._permits[key] = _Permit(self.account.session, origin.queue.handler, cost, needs)
+        self._permits[key] = _Permit(self.account.session, origin.queue.handler, cost, cost, needs)
         self._keys[origin, offset] = key
 
     def defer(self, origin: RecordOrigin, offset: int, key: int) -> None:
@@ -64,6 +69,10 @@ class TaskPermits:
 
     def is_held(self, key: int) -> bool:
         return key in self._permits and not self._permits[key].is_missing
+
+    def needs_lease(self, key: int) -> bool:
+        """Return whether the task holds units of a concurrency limit, which other nodes get when the session ends."""
+        return key in self._permits and any(not need.limit.per for need in self._permits[key].needs)
 
     def is_awaited(self, origin: RecordOrigin, offset: int) -> bool:
         """Return whether this record is in flight without a permit."""
@@ -113,6 +122,18 @@ class TaskPermits:
                 permit.has_run = True
                 self._spend(permit, permit.needs, int(1000 * run_s), now_ms)
 
+    def correct(self, key: int, cost: int, *, may_refund: bool) -> None:
+        """Replace a running task's cost. Without `may_refund`, units that were spent already stay spent."""
+        permit = self._permits.get(key)
+        if permit is None or permit.session != self.account.session:
+            return
+        if permit.spent and not may_refund:
+            cost = max(cost, permit.real_cost)
+        for need, expiry_ms in permit.spent:
+            if change := need.units(cost) - need.units(permit.real_cost):
+                self.account.spend(need.subject, 0, change, expiry_ms)
+        permit.real_cost = cost
+
     def settled(self, origin: RecordOrigin, offsets: Iterable[int]) -> None:
         """Forget the permits of records that were completed or given back. Those without a run are refunded."""
         for offset in offsets:
@@ -128,9 +149,13 @@ class TaskPermits:
 
     def _spend(self, permit: _Permit, needs: Sequence[Need], run_ms: int, now_ms: int) -> None:
         for need in needs if permit.session == self.account.session else ():
+            if not need.limit.per:
+                self.account.release(need.subject, need.units(permit.cost))
+                continue
             spent_ms = self.account.clock.at(now_ms) - max(0, run_ms - _margin_ms(need))
-            expiry_ms = expiry_of(spent_ms, 1000 * need.limit.period_s) if need.limit.per else 0
-            self.account.release(need.subject, need.units(permit.cost), expiry_ms)
+            expiry_ms = expiry_of(spent_ms, 1000 * need.limit.period_s)
+            self.account.spend(need.subject, need.units(permit.cost), need.units(permit.real_cost), expiry_ms)
+            permit.spent.append((need, expiry_ms))
         permit.needs = [need for need in permit.needs if need not in needs]
 
 

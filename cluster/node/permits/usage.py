@@ -79,7 +79,8 @@ class Usage(NamedTuple):
     def with_spent(self, expiry_ms: int, units: int, period_ms: int, now_ms: int) -> Usage:
         window = self._unexpired(now_ms)
         slots = dict(zip(window[::2], window[1::2], strict=True))
-        slots[expiry_ms] = min(slots.get(expiry_ms, 0) + units, NUMBER_MAX)
+        if (total := slots.pop(expiry_ms, 0) + units) > 0:  # negative `units` are a refund
+            slots[expiry_ms] = min(total, NUMBER_MAX)
         return self._replace(window=array("q", chain.from_iterable(sorted(slots.items()))), period_ms=period_ms)
 
     def without_session(self, session: int, period_ms: int, now_ms: int) -> Usage:

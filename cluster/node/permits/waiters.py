@@ -117,7 +117,6 @@ class Waiters:
         if (waiter := self.of(queue)) is None:
             number, patience_s = self._missed.get(queue) or (self._account.next_position(now_ms), PATIENCE_S)
             waiter = self._waiters[queue.handler, queue.tenant] = Waiter(number, queue, need, patience_s, is_proxy)
-            self._account.waiters.add(waiter.number)
         self._unlist(waiter)
         waiter.task = task or waiter.task
         waiter.need, waiter.units, waiter.has_turn = need, need.units(waiter.task.cost if waiter.task else 1), False
@@ -130,7 +129,7 @@ class Waiters:
         self._examine(waiter, now, now_ms)
 
     def served(self, waiter: Waiter, needs: Iterable[Need]) -> None:
-        """End a waiter whose task is being requested. That request removes its places in the lines of `needs`."""
+        """End a waiter whose task was requested or has reused units. That removed its places in the lines of `needs`."""
         waiter.places -= {need.subject for need in needs}
         self.end(waiter)
 
@@ -139,7 +138,6 @@ class Waiters:
         self._leave(waiter, set(waiter.places))
         self._unlist(waiter)
         del self._waiters[waiter.queue.handler, waiter.queue.tenant]
-        self._account.waiters.remove(waiter.number)
         waiter.due_s = math.inf
         if not waiter.is_proxy:
             self._missed.pop(waiter.queue, None)

@@ -9,11 +9,11 @@ of the tasks that are running here, and the asking node leaves them out.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply, Why
 from quorate.cluster.node.queues.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
@@ -92,7 +92,7 @@ class LocalTasks:
 
     def _running(self, query: Query) -> Iterator[UnfinishedView]:
         """Describe the matching tasks that are running here. Large arguments are left out."""
-        now_ms = time.time_ns() // 1_000_000
+        now_ms = wall_clock_ms()
         for task in self._executor.longest(RUNNING_MAX):
             origin = self._flow.origin(task.key)
             if origin is None or not query.matches(origin.queue.handler, origin.queue.tenant):

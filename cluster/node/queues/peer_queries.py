@@ -14,10 +14,11 @@ import secrets
 import time
 from collections.abc import Callable
 
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, Why, decode_message, encode_message
 from quorate.cluster.node.queues.unfinished_pages import Query
 from quorate.cluster.watched_thread import OnDemandThread
-from quorate.consensus import ConsensusError, KeyService
+from quorate.consensus import ConsensusError
 from quorate.executor import ExecutorError
 
 QUERIES_MAX = 100  # further ones are dropped, and their senders report an incomplete list
@@ -25,22 +26,13 @@ REPLY_WAIT_S_MAX = 2.0
 
 
 class PeerQueries:
-    """Sends and answers queries. Thread-safe.
+    """Sends and answers queries. Thread-safe. `answer` builds this node's reply."""
 
-    `address` is this node's peer address, and `answer` builds its reply. `failed` is called if a thread dies.
-    """
-
-    def __init__(
-        self,
-        address: str,
-        ledger: KeyService,
-        answer: Callable[[Query | Why], Reply],
-        failed: Callable[[BaseException], None],
-    ) -> None:
-        self._address, self._ledger, self._answer = address, ledger, answer
+    def __init__(self, context: NodeContext, answer: Callable[[Query | Why], Reply]) -> None:
+        self._address, self._ledger, self._answer = context.settings.listen, context.ledger, answer
         self._queries: queue.SimpleQueue[tuple[str, int, Query | Why]] = queue.SimpleQueue()
         self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open query
-        self._thread = OnDemandThread("queue-queries", self._answer_all, failed)
+        self._thread = OnDemandThread("queue-queries", self._answer_all, context.failed)
         self.stop = self._thread.stop
 
     def start(self) -> None:

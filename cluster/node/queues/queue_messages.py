@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import astuple, fields
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgpack
 
@@ -18,10 +18,10 @@ from quorate.cluster.node.queues.unfinished_pages import Position, Query
 from quorate.cluster.values.formats.log_record import decode_queue
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Reason, reason_from_row, reason_to_row
+from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import UnfinishedView
 
 MAGIC = b"\xc1Q"  # no msgpack value starts like this, which tells these from the other messages between nodes
-_VIEW_FIELDS = [one.name for one in fields(UnfinishedView)]
 
 
 class PartitionOffsets(NamedTuple):
@@ -85,10 +85,21 @@ def decode_message(data: bytes) -> tuple[int, Query | Why | Reply] | None:
                     owned,
                     [PartitionOffsets(*part[:3]) for part in parts],
                     keys,
-                    [UnfinishedView(**dict(zip(_VIEW_FIELDS, task, strict=False))) for task in tasks],
+                    list(map(_view, tasks)),
                     stop and (stop[0], stop[1]),
                     tuple(filter(None, map(reason_from_row, more[0] if more else ()))),
                 )
     except Exception:  # msgpack raises several unrelated classes for broken bytes
         return None
     return None
+
+
+def _view(row: list[Any]) -> UnfinishedView:
+    values = _by_name(UnfinishedView, row)
+    if values.get("description") is not None:
+        values["description"] = TaskDescription(**_by_name(TaskDescription, values["description"]))
+    return UnfinishedView(**values)
+
+
+def _by_name(kind: type, row: list[Any]) -> dict[str, Any]:
+    return {field.name: value for field, value in zip(fields(kind), row, strict=False)}

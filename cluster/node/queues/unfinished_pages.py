@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Self
 
-from quorate.cluster.node.retries.retry_record import last_error
+from quorate.cluster.node.descriptions import describe
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.refusals import tenant_digest
@@ -30,6 +30,7 @@ PAGE_BYTES_MAX = 4 << 20
 NAME_CHARACTERS_MAX = 1000
 CURSOR_CHARACTERS_MAX = 60_000
 NOT_DELAYED = "the task is not delayed or waiting for a retry"  # an error of `run_now`
+_ALSO_IN_DESCRIPTION = ("handler", "kind", "priority", "submitted_ms", "failed_attempts", "error")
 _NUMBERS_BYTES = 100  # an upper bound for the numeric fields of an encoded view
 _POSITION = re.compile(r"([0-9]{1,19}):([0-9]{1,19})")
 _OFFSET = re.compile(r"([a-z.-]{0,40}[0-9]{1,9}):([0-9]{1,18})")  # a partition's name and an offset
@@ -63,16 +64,13 @@ class Query(NamedTuple):
 
     def view(self, key: int, envelope: Envelope, priority: str, due_ms: int = 0) -> UnfinishedView:
         """Describe a task that is in the requested state. `envelope` is the content of its Kafka record."""
+        description = describe(envelope, priority)
         return UnfinishedView(
             key=key,
             state=self.state,
-            handler=envelope.handler,
-            kind=envelope.kind,
-            priority=priority,
-            submitted_ms=envelope.submitted_ms,
             due_ms=due_ms,
-            failed_attempts=envelope.after,
-            error=last_error(envelope),
+            description=description,
+            **{name: getattr(description, name) for name in _ALSO_IN_DESCRIPTION},
             arguments=envelope.arguments if self.with_arguments else None,
             metadata=envelope.metadata if self.with_arguments else b"",
         )
@@ -85,7 +83,7 @@ def state_until_due(envelope: Envelope) -> str:
 
 def size_of(view: UnfinishedView) -> int:
     """Return an upper bound of a view's encoded size."""
-    text = f"{view.handler}{view.kind}{view.node}{view.error}".encode(errors="replace")
+    text = f"{view.handler}{view.kind}{view.node}{view.error}{view.description or ''}".encode(errors="replace")
     return _NUMBERS_BYTES + len(text) + len(view.arguments or b"") + len(view.metadata)
 
 

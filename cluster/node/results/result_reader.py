@@ -13,9 +13,9 @@ import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
-from pathlib import Path
 from typing import TypeVar
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.whole_topics import Row, Rows, WholeTopics
 from quorate.cluster.kafka.queries.lag import TopicEnds
@@ -27,12 +27,13 @@ from quorate.cluster.node.results.floors import Floors
 from quorate.cluster.node.results.result_chunks import ResultChunks
 from quorate.cluster.node.results.result_index import Entry, Found, ResultIndex, Span, slack_s
 from quorate.cluster.node.results.saved_index import SavedIndex
-from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.envelope import keys_or_zeros
 from quorate.cluster.values.log import records
 from quorate.cluster.values.log.records import PartitionId
+from quorate.cluster.values.log.topics import dead_topic, results_topic
+from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
 
 DEAD_TTL_S = 1e12  # dead-letter records do not expire
@@ -55,32 +56,30 @@ class ResultReader:
 
     def __init__(
         self,
-        kafka: KafkaAccess | str,
-        results_topic: str,
-        dead_topic: str,
+        settings: NodeSettings,
         producer: TaskProducer,
         *,
-        ttl_s: float,
-        data_dir: Path,
         first_unissued_key: Callable[[float], int | None],
         failed: Callable[[BaseException], None],
         is_voter: Callable[[], bool] = lambda: True,
         watch: TopicWatch | None = None,
     ) -> None:
+        kafka, ttl_s = settings.kafka_access, settings.result_ttl_s
+        results, dead = results_topic(settings.prefix), dead_topic(settings.prefix)
         watch = watch or TopicWatch(kafka)
-        self._follower = TopicFollower(watch, [results_topic, dead_topic])
-        self._errors = ReaderErrors(f"{results_topic} or {dead_topic}", watch.problems)
-        self._kafka, self._results_topic, self._dead_topic = kafka, results_topic, dead_topic
+        self._follower = TopicFollower(watch, [results, dead])
+        self._errors = ReaderErrors(f"{results} or {dead}", watch.problems)
+        self._kafka, self._results_topic, self._dead_topic = kafka, results, dead
         self._producer, self._ttl_s = producer, ttl_s
         self._first_unissued_key, self._is_voter = first_unissued_key, is_voter
-        self._topic_offsets = TopicEnds(kafka, [results_topic, dead_topic])
+        self._topic_offsets = TopicEnds(kafka, [results, dead])
         self._lock = threading.Lock()
         self._index_changed = threading.Condition(self._lock)
-        self._index, self._chunks = ResultIndex(ttl_s), ResultChunks(kafka, results_topic)
-        self._dead_index, self._dead_chunks = ResultIndex(DEAD_TTL_S), ResultChunks(kafka, dead_topic, _is_dead_record)
+        self._index, self._chunks = ResultIndex(ttl_s), ResultChunks(kafka, results)
+        self._dead_index, self._dead_chunks = ResultIndex(DEAD_TTL_S), ResultChunks(kafka, dead, _is_dead_record)
         self._settled = SettledDead()
         self._floors = Floors(self._index, int(slack_s(ttl_s) * 1000))
-        self._saved = SavedIndex(data_dir, ttl_s, self._index, self._floors)
+        self._saved = SavedIndex(settings.data_dir, ttl_s, self._index, self._floors)
         self._next_offsets: dict[PartitionId, int] = {}
         self._backlog: dict[PartitionId, records.Span] = {}  # the unread offsets below `_next_offsets`
         self._first_new_key: int | None = None  # this key and higher ones have no records in the backlog
@@ -96,14 +95,14 @@ class ResultReader:
         An answer has the result's value, or the offset ranges (*spans*) to pass to `fetch`, or says that it is gone.
         """
         with self._lock:
-            found = self._index.find(keys, _now_ms())
+            found = self._index.find(keys, wall_clock_ms())
             if has_read_all or not self._has_backlog(self._results_topic):
                 return found
         return {key: Found() if one.is_gone else one for key, one in found.items()}  # it may still turn up
 
     def fetch(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, Found]:
         """Return each key's newest result in its spans, or that it is gone. Keys not read in time are omitted."""
-        newest, now_ms = self._chunks.newest(wanted, timeout_s), _now_ms()
+        newest, now_ms = self._chunks.newest(wanted, timeout_s), wall_clock_ms()
         return {
             key: Found(is_gone=True) if stored is None else self._index.unless_expired(*stored, now_ms)
             for key, stored in newest.items()
@@ -112,7 +111,7 @@ class ResultReader:
     def dead_records(self, keys: Sequence[int], timeout_s: float) -> dict[int, DeadRecord]:
         """Return the dead-letter records of those keys that are indexed and could be read in time."""
         with self._lock:
-            found = self._dead_index.find(keys, _now_ms())
+            found = self._dead_index.find(keys, wall_clock_ms())
         fetched = self._dead_chunks.newest({key: one.spans for key, one in found.items() if one.spans}, timeout_s)
         return {
             key: record
@@ -261,10 +260,10 @@ class ResultReader:
         (topic, number), rows, stop, is_backlog = batch
         if topic == self._dead_topic:
             dead = [row for row in rows if self._settled.add(row[2], decode_dead(row[3]), f"{number}:{row[0]}")]
-            self._dead_index.add(number, _entries(dead), _now_ms(), is_backlog=is_backlog)
+            self._dead_index.add(number, _entries(dead), wall_clock_ms(), is_backlog=is_backlog)
         else:
             entries = _entries(rows)
-            self._index.add(number, entries, _now_ms(), is_backlog=is_backlog)
+            self._index.add(number, entries, wall_clock_ms(), is_backlog=is_backlog)
             self._saved.indexed(number, entries)
             if len(entries) < len(rows):
                 for _, at_ms, key, value in rows:
@@ -280,7 +279,7 @@ class ResultReader:
             client.close_if_idle()
         if self._first_new_key is None and (self._backlog or not self._floors.is_known):
             self._first_new_key = self._first_unissued_key(QUORUM_TIMEOUT_S)
-        now_ms, is_whole = _now_ms(), not self._has_backlog(self._results_topic)
+        now_ms, is_whole = wall_clock_ms(), not self._has_backlog(self._results_topic)
         with self._index_changed:
             self._index.expire(now_ms)
             if is_whole and not self._floors.is_known:
@@ -306,7 +305,3 @@ def _log_floor_errors(answers: Sequence[tuple[int, str | None]]) -> None:
     for _, reason in answers:
         if reason is not None:
             _log.debug("floor_of_results_not_told why=%s", reason)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

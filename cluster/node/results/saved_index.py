@@ -9,12 +9,12 @@ from __future__ import annotations
 import logging
 import zlib
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import msgpack
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.node.results.floors import Floors
 from quorate.cluster.node.results.result_chunks import ResultChunks
 from quorate.cluster.node.results.result_index import Entry, ResultIndex, Span
@@ -53,14 +53,11 @@ class SavedIndex:
         if self._unsaved_bytes < UNSAVED_BYTES_MIN + UNSAVED_BYTES_PER_FILE_BYTE * self._file_bytes or not self._last:
             return
         body = msgpack.packb([self._header, list(self._last.items()), self._floors.newest, self._index.state()])
-        self._unsaved_bytes, self._file_bytes, temporary = 0, len(body), self._path.with_suffix(".new")
+        self._unsaved_bytes, self._file_bytes = 0, len(body)
         try:
-            temporary.write_bytes(_checksum(body) + body)
-            temporary.replace(self._path)
+            replace_file(self._path, _checksum(body) + body)
         except OSError as error:
             _log.warning("result_index_not_saved path=%s why=%s", self._path, error)
-            with suppress(OSError):
-                temporary.unlink()
 
     def load(self, stored: Mapping[int, range], chunks: ResultChunks) -> dict[int, int]:
         """Fill the empty index, and return the offsets at which to continue. `stored` has those that Kafka keeps."""

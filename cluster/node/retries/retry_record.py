@@ -79,10 +79,7 @@ def with_claim_required(value: bytes) -> bytes:
 
     The option makes a node claim the task before starting it.
     """
-    envelope = decode_envelope(value)
-    return encode_envelope(
-        replace(envelope, options={**envelope.options, CLAIMED: True}), headroom_bytes=HEADROOM_BYTES
-    )
+    return _with_option(value, CLAIMED, True)
 
 
 def with_tenant(value: bytes, tenant: str) -> bytes:
@@ -90,12 +87,13 @@ def with_tenant(value: bytes, tenant: str) -> bytes:
 
     The task topic stores the tenant in a header in front of the envelope. Other topics have no such header.
     """
-    if not tenant:
-        return value
+    return _with_option(value, TENANT, tenant) if tenant else value
+
+
+def _with_option(value: bytes, name: str, option: object) -> bytes:
     envelope = decode_envelope(value)
-    return encode_envelope(
-        replace(envelope, options={**envelope.options, TENANT: tenant}), headroom_bytes=HEADROOM_BYTES
-    )
+    options = {**envelope.options, name: option}
+    return encode_envelope(replace(envelope, options=options), headroom_bytes=HEADROOM_BYTES)
 
 
 class NextAttempt(NamedTuple):

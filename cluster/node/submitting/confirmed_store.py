@@ -17,6 +17,9 @@ submitter may have died. That is safe, since two records with one key are one ta
 neither loses an acknowledged task nor creates a second one. Likewise, a task whose write failed keeps its position in
 its order when it is submitted again.
 
+A small submit does not wait for the confirmation of its values. A duplicate that arrives just after it may find the
+value unconfirmed, and so asks the ledger once more before it writes its own record.
+
 These records always use `acks=all`. If a broker failover lost a confirmed record, its task would never run, so its
 value would stay bound and the later tasks of its order would wait forever.
 """
@@ -34,6 +37,7 @@ from quorate.cluster.values.formats.envelope import encode_key
 from quorate.consensus import ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
+UNAWAITED_CONFIRMATIONS_MAX = 16  # for more, one wait costs less than their futures
 ORDER_IS_FULL = (
     f"the order key has {TASKS_PER_ORDER_MAX:,} unfinished tasks, or the cluster has {TASKS_MAX:,} tasks with "
     "order keys: submit again when some have finished"
@@ -88,6 +92,8 @@ def bind_and_store(
 
     # Step 1: bind the values and append to the orders. A task stays in `pending` until one of its steps fails.
     results, pending = _bind(ledger, tasks, deadline)
+    if not {result.key for result in results if result.was_stored_again} <= {task.key for task in tasks}:
+        results, pending = _bind(ledger, tasks, deadline)
     failed = _change_orders(ledger, append, _order_pairs(pending), deadline)
     pending = {key: task for key, task in pending.items() if key not in failed}
 
@@ -102,7 +108,11 @@ def bind_and_store(
     # Step 3: confirm. Orders come first, because a submit that finds its value confirmed does nothing more.
     failed |= _change_orders(ledger, confirm, _order_pairs(pending), deadline)
     to_confirm = [(task.value, key) for key, task in pending.items() if task.value and key not in failed]
-    ledger.confirm_many(to_confirm, timeout_s=min(CONFIRM_S, max(0.1, deadline - time.monotonic())))
+    if len(to_confirm) > UNAWAITED_CONFIRMATIONS_MAX:
+        ledger.confirm_many(to_confirm, timeout_s=min(CONFIRM_S, max(0.1, deadline - time.monotonic())))
+    else:
+        for value, key in to_confirm:
+            ledger.confirm_future(value, key)
 
     # `results` covers only the binding, so a failure in a later step overrides a successful result.
     return [result if result.error is not None else failed.get(result.key, result) for result in results]

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Container, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -30,50 +31,45 @@ from quorate.cluster.values.task import Submitted
 from quorate.consensus import ConsensusError, KeyService
 
 
+@dataclass(eq=False)
 class DebouncedSubmits:
     """Thread-safe. `producer` must use `acks=all`.
 
     `cancelling` returns the keys with a pending cancellation, and `rules` the operators' rules, such as purges.
     """
 
-    def __init__(
-        self,
-        prefix: str,
-        ledger: KeyService,
-        producer: TaskProducer,
-        bursts: BurstTable,
-        others: OtherNodes,
-        *,
-        cancelling: Callable[[], Container[int]],
-        rules: Callable[[], OperatorRules],
-    ) -> None:
-        self._prefix, self._ledger, self._producer = prefix, ledger, producer
-        self._bursts, self._cancelling, self._others, self._rules = bursts, cancelling, others, rules
+    prefix: str
+    ledger: KeyService
+    producer: TaskProducer
+    bursts: BurstTable
+    others: OtherNodes
+    cancelling: Callable[[], Container[int]]
+    rules: Callable[[], OperatorRules]
 
     def store(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         """Return an answer for each submit. `deadline` is a time on the monotonic clock."""
         # After its first use, the table keeps older nodes from connecting.
-        if self._bursts.is_unused and (older := self._others.not_upgraded()):
+        if self.bursts.is_unused and (older := self.others.older_than("0.4")):
             error = f"{DEBOUNCING_NEEDS_UPGRADE}: upgrade or start {', '.join(older)}"
             return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
         steps = store_debounced(submits, _now_ms, self._is_doomed)
         return run_steps(steps, lambda step: self._perform(step, max(0.1, deadline - time.monotonic())))
 
     def _is_doomed(self, submit: Debounced, joined: Joined) -> bool:
-        return is_doomed(submit, joined, self._cancelling(), self._rules())
+        return is_doomed(submit, joined, self.cancelling(), self.rules())
 
     def _perform(self, step: Command | Write, timeout_s: float) -> Any:
         if isinstance(step, Command):
             try:
-                return self._ledger.command(step.fields, timeout_s=timeout_s)
+                return self.ledger.command(step.fields, timeout_s=timeout_s)
             except (ConsensusError, TimeoutError) as error:
-                raise LedgerFailed(why_ledger_failed(self._ledger, error)) from error
+                raise LedgerFailed(why_ledger_failed(self.ledger, error)) from error
         now_ms = _now_ms()
         records = [
-            (delay_topic(self._prefix, tier_s(record.due_ms - now_ms)), encode_key(key), encode_delayed(record))
+            (delay_topic(self.prefix, tier_s(record.due_ms - now_ms)), encode_key(key), encode_delayed(record))
             for key, record in step.records
         ]
-        return self._producer.produce_many(records, timeout_s=timeout_s)
+        return self.producer.produce_many(records, timeout_s=timeout_s)
 
 
 def _now_ms() -> int:

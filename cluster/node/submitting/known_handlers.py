@@ -1,43 +1,57 @@
-"""Checks a submit against the handlers that the cluster has: their names, renames, parameters, limits and modules."""
+"""Checks a submit against the handlers that the cluster has: their names, renames, parameters, limits and modules.
+
+The node and `quorate.testing` both use it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from operator import attrgetter
 
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.handler_directory import HandlerDirectory
-from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning
+from quorate.cluster.node.permits.needs import refuse_cost
+from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning, rebuilds_models
+from quorate.cluster.values.dependencies import RunIf
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.refusals import refuse_names
+from quorate.cluster.values.refusals import refuse_after, refuse_key, refuse_names, refuse_options
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import NewTask, Submitted
-from quorate.executor import Handler, Limit
-from quorate.executor.internal_api import CallShape
+from quorate.executor import Guarantee, Handler
+from quorate.executor.internal_api import CallShape, model_refusal
 
 _handler_and_module = attrgetter("handler", "module")
 
 
+@dataclass(eq=False)
 class KnownHandlers:
-    """The handlers of this node and of the others. Thread-safe. `Submits` describes the arguments."""
+    """The handlers of this node and of the others. Thread-safe.
 
-    def __init__(
-        self,
-        handlers: Mapping[str, Handler],
-        directory: Callable[[], HandlerDirectory],
-        rules: Callable[[], OperatorRules],
-        absent: Callable[[], Collection[str]],
-    ) -> None:
-        self._handlers, self._directory, self._rules, self._absent_handlers = handlers, directory, rules, absent
+    Args:
+        handlers: This node's handlers, by name.
+        directory: Returns the handlers of the other nodes.
+        rules: Returns the operators' current rules, such as renames.
+        absent: Returns the handlers of remote workers that have not reconnected since this node restarted. Tasks for
+            these handlers are still accepted.
+        guarantee: The cluster's default guarantee.
+    """
+
+    handlers: Mapping[str, Handler]
+    directory: Callable[[], HandlerDirectory]
+    rules: Callable[[], OperatorRules]
+    absent: Callable[[], Collection[str]]
+    guarantee: Guarantee
 
     def resolve_rename(self, handler: str) -> str:
         """Return the handler's new name if it was renamed and no node has the old one, and else its own name."""
-        rename = self._rules().new_name(handler, lambda name: name in self._handlers or self._directory().has(name))
+        rename = self.rules().new_name(handler, lambda name: name in self.handlers or self.directory().has(name))
         return handler if rename is None else rename.new
 
     def renamed(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
-        if not self._rules().renames:
+        if not self.rules().renames:
             return tasks
         if isinstance(tasks, SimilarTasks):
             return replace(tasks, shared=self.renamed([tasks.shared])[0])
@@ -49,26 +63,46 @@ class KnownHandlers:
 
     def refuse_names(self, handler: str, priority: str) -> Submitted | None:
         """Refuse an unknown handler or priority."""
-        if handler in self._handlers and priority in PRIORITIES:
+        if handler in self.handlers and priority in PRIORITIES:
             return None
-        others = self._directory()
-        return refuse_names(
-            handler, priority, {*self._handlers, *self._absent_handlers(), *others.handlers, *others.absent}
-        )
+        others = self.directory()
+        return refuse_names(handler, priority, {*self.handlers, *self.absent(), *others.handlers, *others.absent})
 
-    def refuse_call(self, handler: str, call: CallShape | None, unsure: Sequence[str]) -> Submitted | None:
-        """Refuse arguments that do not fit the handler's parameters."""
-        reason = call_refusal(handler, self.versions(handler), call, unsure)
-        return None if reason is None else Submitted(key=0, error=reason, code="invalid")
+    def options_or_refusal(
+        self, handler: str, call: CallShape | None, priority: str, guarantee: str, unsure: Sequence[str] = ()
+    ) -> Mapping[str, str] | Submitted:
+        """Return the envelope options for the guarantee, or refuse what all tasks with these values have in common."""
+        if refused := self.refuse_names(handler, priority):
+            return refused
+        if reason := call_refusal(handler, self.versions(handler), call, unsure):
+            return Submitted(key=0, error=reason, code="invalid")
+        try:
+            return guarantee_options(self.handlers.get(handler), self.guarantee, guarantee)
+        except Refused as error:
+            return Submitted(key=0, error=str(error), code="invalid")
+
+    def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
+        """Validate a task that a schedule will submit later. Raises `Refused`."""
+        answer = self.options_or_refusal(self.resolve_rename(handler), call, priority, guarantee)
+        if isinstance(answer, Submitted):
+            raise Refused(answer.error or answer.code)
+
+    def refuse_task(self, task: NewTask, now_ms: float, high_water: int, *, is_behind: bool) -> Submitted | None:
+        """Refuse a task for its own arguments, options or key. `refuse_key` describes the last two parameters."""
+        if (reason := model_refusal(task.arguments)) and rebuilds_models(self.versions(task.handler)):
+            return Submitted(key=task.key, error=reason, code="invalid")
+        refused = refuse_options(task, now_ms)
+        if task.cost != 1 and not refused:
+            limits = self.directory().limits_with(task.handler, self.handlers.get(task.handler))
+            refused = refuse_cost(task, limits, self.rules())
+        if (task.after or task.run_if != RunIf.SUCCEEDED) and not refused:
+            refused = refuse_after(task, high_water, is_behind=is_behind)
+        return refused or refuse_key(task.key, high_water, is_behind=is_behind)
 
     def versions(self, handler: str) -> set[str | None]:
         """Return the parameters of each version of the handler in the cluster."""
-        local = self._handlers.get(handler)
-        return {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
-
-    def limits(self, handler: str) -> list[tuple[Limit, ...] | None]:
-        """Return the named limits of each version of the handler in the cluster."""
-        return self._directory().limits_with(handler, self._handlers.get(handler))
+        local = self.handlers.get(handler)
+        return {*self.directory().parameters(handler), *([] if local is None else [local.parameters])}
 
     def with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
         """Add a warning to each task whose function is from a different module than the nodes' handler."""
@@ -86,5 +120,5 @@ class KnownHandlers:
 
     def _modules(self, handler: str) -> set[str]:
         """Return the modules that define this handler on any node."""
-        local = self._handlers.get(handler)
-        return {*self._directory().modules.get(handler, ()), *([] if local is None else [local.module])}
+        local = self.handlers.get(handler)
+        return {*self.directory().modules.get(handler, ()), *([] if local is None else [local.module])}

@@ -21,17 +21,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.node.members.handler_directory import HandlerDirectory
-from quorate.cluster.node.permits.needs import refuse_cost
-from quorate.cluster.node.submitting.call_check import rebuilds_models
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.key_blocks import OWNERSHIP_UNCONFIRMED, KeyBlocks
-from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Route, Routes
-from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, RunIf, highest_dependency
+from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_dependency
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.refusals import (
@@ -39,16 +34,13 @@ from quorate.cluster.values.refusals import (
     encode_new_task,
     order_digest,
     predecessor_refusal,
-    refuse_after,
-    refuse_key,
-    refuse_options,
     unique_until_ms,
 )
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of, must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.consensus import ConsensusError, KeyService
-from quorate.executor import PAYLOAD_BYTES_MAX, Guarantee, Handler
-from quorate.executor.internal_api import call_shape, model_refusal
+from quorate.executor import PAYLOAD_BYTES_MAX
+from quorate.executor.internal_api import call_shape
 
 BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
@@ -60,64 +52,36 @@ class Submits:
     """Validates and stores tasks. Thread-safe.
 
     Args:
-        prefix: The prefix of the cluster's topic names.
+        routes: Knows the handlers, and chooses each task's topic and queue.
         ledger: This node's access to the ledger.
         producer: The producer for large calls, which batches records.
         prompt_producer: The producer for small calls, which sends without lingering.
         durable_producer: A producer that waits for all replicas.
-        handlers: This node's handlers, by name.
-        guarantee: The cluster's default guarantee.
-        lane_for: Returns the lane for a handler and a task's `kind`.
-        max_backlog_s: Returns the backlog, in seconds of work, above which tasks are refused.
-        directory: Returns the handlers of the other nodes.
-        rules: Returns the operators' current rules, such as renames.
-        writes_task_log: Returns whether the cluster has switched from the topics of older versions to the task topic.
         may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
-        absent: Returns the handlers of remote workers that have not reconnected since this node restarted. Tasks for
-            these handlers are still accepted.
         debounced: Stores the tasks that have a debounce key. Without it, they are refused.
-        before_0_5: Returns the nodes that could not read a task with dependencies.
+        older_than: See `OtherNodes.older_than`.
     """
 
     def __init__(
         self,
-        prefix: str,
+        routes: Routes,
         ledger: KeyService,
         producer: TaskProducer,
         prompt_producer: TaskProducer,
         durable_producer: TaskProducer,
         *,
-        handlers: Mapping[str, Handler],
-        guarantee: Guarantee,
-        lane_for: Callable[[str, str], str],
-        max_backlog_s: Callable[[], float],
-        directory: Callable[[], HandlerDirectory],
-        rules: Callable[[], OperatorRules],
-        writes_task_log: Callable[[], bool],
         may_issue_keys: Callable[[float], bool] = lambda _timeout_s: True,
-        absent: Callable[[], Collection[str]] = tuple,
         debounced: DebouncedSubmits | None = None,
-        before_0_5: Callable[[], Collection[str]] = tuple,
+        older_than: Callable[[str], Collection[str]] = lambda release: (),
     ) -> None:
-        self._before_0_5 = before_0_5
-        self._ledger, self._debounced, self._rules = ledger, debounced, rules
+        self._ledger, self._debounced = ledger, debounced
         self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
-        self._may_issue_keys, self._writes_task_log = may_issue_keys, writes_task_log
-        self._known = KnownHandlers(handlers, directory, rules, absent)
-        self._routes = routes = Routes(
-            prefix,
-            self._known,
-            handlers=handlers,
-            guarantee=guarantee,
-            lane_for=lane_for,
-            max_backlog_s=max_backlog_s,
-            rules=rules,
-            writes_task_log=writes_task_log,
-        )
+        self._may_issue_keys, self._older_than = may_issue_keys, older_than
+        self._routes, self._known = routes, routes.known
         blocks = KeyBlocks(ledger, may_issue_keys)
         self.issue_keys, self.reserve = blocks.issue_keys, blocks.reserve
         self.resolve_rename = self._known.resolve_rename
-        self.check, self.prepare_retry = routes.check, routes.prepare_retry
+        self.check, self.prepare_retry = self._known.check, routes.prepare_retry
         self.backlog, self.cluster_backlog = routes.backlog, routes.cluster_backlog
         self.update_backlog = routes.update_backlog
         self._lock = threading.Lock()  # for the counts
@@ -140,7 +104,7 @@ class Submits:
             return self._submit_similar(tasks, deadline)
         tasks = list(tasks)
         routes = self._routes.of(tasks)
-        if any(task.after for task in tasks) and (not self._writes_task_log() or self._before_0_5()):
+        if any(task.after for task in tasks) and self._older_than("0.5"):
             too_early = Submitted(key=0, error=AFTER_NEEDS_UPGRADE, code="unavailable")
             routes = [too_early if task.after else route for task, route in zip(tasks, routes, strict=True)]
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
@@ -279,7 +243,7 @@ class Submits:
             self.counters["unique_stored_again"] += sum(result.was_stored_again for result in unique_results)
 
     def _store_debounced(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
-        if self._debounced is None or not self._writes_task_log():
+        if self._debounced is None:
             error = DEBOUNCING_NEEDS_UPGRADE
         elif not self._may_issue_keys(max(0.0, deadline - time.monotonic())):
             error = f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}"
@@ -291,17 +255,7 @@ class Submits:
         """Return why this task is refused, because of its route, its options or its key, or None."""
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
-        if (reason := model_refusal(task.arguments)) and rebuilds_models(self._known.versions(task.handler)):
-            return Submitted(key=task.key, error=reason, code="invalid")
-        if task.order_key and not route.header:
-            error = "order_key is not available until all nodes are upgraded to version 0.3"
-            return Submitted(key=task.key, error=error, code="invalid")
-        refused = refuse_options(task, time.time() * 1000)
-        if task.cost != 1 and not refused:
-            refused = refuse_cost(task, self._known.limits(task.handler), self._rules())
-        if (task.after or task.run_if != RunIf.SUCCEEDED) and not refused:
-            refused = refuse_after(task, self._ledger.high_water(), is_behind=is_behind)
-        return refused or refuse_key(task.key, self._ledger.high_water(), is_behind=is_behind)
+        return self._known.refuse_task(task, time.time() * 1000, self._ledger.high_water(), is_behind=is_behind)
 
     def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
         """Return whether this node's replica of the ledger may be too old to validate the keys that the client chose.

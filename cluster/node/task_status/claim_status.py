@@ -1,4 +1,4 @@
-"""Derives a task's status from its claim in the ledger.
+"""Derives a task's status from its claim or outcome in the ledger.
 
 The claim takes precedence over the nodes' reports, because a quorum agreed on it and the reports can be a second old.
 """
@@ -8,7 +8,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from quorate.cluster.values.task import TaskState, TaskStatus
-from quorate.consensus import Claim, ClaimState
+from quorate.consensus import Claim, ClaimState, Outcome
+
+# Any other outcome is reported as `TaskState.DEAD`.
+STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
 
 def claimed_state(state: ClaimState, *, is_open: bool) -> TaskState:

@@ -13,16 +13,17 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
-from quorate.cluster.node.dead_letters.dead_search import HISTORY, attempt_views
+from quorate.cluster.node.dead_letters.dead_search import attempt_views
+from quorate.cluster.node.limits.changes import ledger_errors
+from quorate.cluster.node.retries.retry_record import history_of
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
-from quorate.cluster.values.errors import Refused, Unavailable
-from quorate.cluster.values.formats.dead_record import read_attempts
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.views import DoubtsPage, DoubtView, OvertakenPage, OvertakenView, ResolvedView
-from quorate.consensus import ClaimState, ConsensusError, Decision, Doubt, KeyService, NoQuorum, Outcome
-from quorate.consensus import Refused as RefusedByLedger
+from quorate.consensus import ClaimState, ConsensusError, Decision, Doubt, KeyService, Outcome
 
 _log = logging.getLogger(__name__)
 
@@ -72,26 +73,13 @@ class Doubts:
         """Apply an operator's decision. Repeating a decision is not an error. Raises `Refused`, `Unavailable`."""
         if decision not in DECISIONS:
             raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
-        try:
+        with ledger_errors("quorate doubt list"):
             decided = set(self._ledger.resolve(sorted(set(keys)), DECISIONS[decision], timeout_s=timeout_s))
-        except NoQuorum as error:
-            raise Unavailable(f"nothing was resolved: {error}") from error
-        except RefusedByLedger as error:
-            raise Refused(f"nothing was resolved: {error}") from error
-        except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(
-                f"the tasks may or may not have been resolved; check with `quorate doubt list`: {error}"
-            ) from error
         if decided:
             with self._lock:
                 self.counters[f"doubt_resolved_{decision}"] += len(decided)
-            _log.warning(
-                "doubt_resolved decision=%s who=%s count=%d keys=%s",
-                decision,
-                who or "unknown",
-                len(decided),
-                ",".join(map(str, sorted(decided)[:LOGGED_KEYS_MAX])),
-            )
+            who, first = who or "unknown", ",".join(map(str, sorted(decided)[:LOGGED_KEYS_MAX]))
+            _log.warning("doubt_resolved decision=%s who=%s count=%d keys=%s", decision, who, len(decided), first)
         if len(decided) < len(keys):
             self._await_ledger(BARRIER_S)
         return [ResolvedView(key=key, error="" if key in decided else self._why_not(key, decision)) for key in keys]
@@ -114,14 +102,9 @@ class Doubts:
         nodes = {session.number: session.node for session in self._ledger.sessions()}
         views = [
             OvertakenView(
-                key=one.key,
-                session=one.session,
+                **one._asdict(),
                 node=nodes.get(one.session, ""),
-                attempt=one.attempt,
-                by_session=one.by_session,
                 by_node=nodes.get(one.by_session, ""),
-                by_attempt=one.by_attempt,
-                at_ms=one.at_ms,
                 outcome=self._ledger.outcome(one.key) or "",
             )
             for one in reversed(self._ledger.double_effects())
@@ -156,10 +139,8 @@ class Doubts:
 
     def _await_ledger(self, timeout_s: float) -> None:
         """Catch up with the ledger. Without a quorum, continue with the local replica."""
-        try:
+        with suppress(ConsensusError, TimeoutError):
             self._ledger.barrier(timeout_s=timeout_s)
-        except (ConsensusError, TimeoutError) as error:
-            _log.debug("doubts_without_barrier why=%s", error)
 
     def _views(self, keys: Sequence[int], doubts: dict[int, Doubt]) -> list[DoubtView]:
         sessions = {session.number: session for session in self._ledger.sessions()}
@@ -202,5 +183,5 @@ def _with_task(view: DoubtView, envelope: Envelope | None) -> DoubtView:
         kind=envelope.kind,
         arguments=envelope.arguments,
         submitted_ms=envelope.submitted_ms,
-        attempts=attempt_views(read_attempts(envelope.options.get(HISTORY))),
+        attempts=attempt_views(history_of(envelope)),
     )

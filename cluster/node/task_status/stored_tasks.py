@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from contextlib import closing
 from typing import NamedTuple
 
+from quorate.cluster.clocks import seconds_left
 from quorate.cluster.kafka.queries.open_records import open_spans
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.kafka.writing.partitioner import key_group_size, partition_of
@@ -61,7 +62,7 @@ class StoredTasks:
     def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
         """Add the records to `found`, and return whether the search finished before the deadline."""
         missing = {encode_key(key): key for key in wanted}
-        spans = open_spans(self._kafka, self._prefix, _left_s(deadline))
+        spans = open_spans(self._kafka, self._prefix, seconds_left(deadline))
         partition_counts = Counter(topic for topic, _ in spans)
         # The partition of each key in each topic.
         expected = {
@@ -71,12 +72,8 @@ class StoredTasks:
         }
         with closing(span_consumer(self._kafka, group=tasks_topic(self._prefix))) as consumer:
             for partitions in (spans.keys() & expected, spans.keys() - expected):
-                nonempty = {
-                    partition: spans[partition]
-                    for partition in partitions
-                    if spans[partition].first < spans[partition].stop
-                }
-                for (topic, _), messages, _ in read_spans(consumer, nonempty, silence_s=_left_s(deadline)):
+                chosen = {partition: spans[partition] for partition in partitions}
+                for (topic, _), messages, _ in read_spans(consumer, chosen, silence_s=seconds_left(deadline)):
                     for message in messages:
                         key = missing.get(message.key() or b"")
                         if key is not None and (task := _decode(topic, message.value() or b"")) is not None:
@@ -96,7 +93,3 @@ def _decode(topic: str, value: bytes) -> StoredTask | None:
         return StoredTask(queue, decode_envelope(envelope))
     except RecordError:
         return None
-
-
-def _left_s(deadline: float) -> float:
-    return max(0.1, deadline - time.monotonic())

@@ -15,46 +15,43 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cached_property
 from operator import attrgetter
 
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.flow.flow_thread import FlowThread
-from quorate.cluster.node.members.node_news import decode_news
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
-from quorate.cluster.node.task_status.claim_status import claimed_state, claimed_status
+from quorate.cluster.node.task_status.claim_status import STATES, claimed_state, claimed_status
 from quorate.cluster.node.task_status.counts import task_counts
+from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.task_reports import TaskReports
-from quorate.cluster.node.task_status.waiters import Waiters
 from quorate.cluster.values.formats.dead_record import DeadRecord
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
-from quorate.consensus import ClaimState, KeyService, Outcome
+from quorate.consensus import ClaimState, Outcome
 from quorate.executor import encode_value
 
 FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
 RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the ledger
 NONE_RESULT = encode_value(None)  # None is not stored in Kafka
 IN_FLIGHT_MAX = 100_000
-STATUS_EXPIRES_S = 10.0  # another node's report of its running tasks is ignored after this long
 _NOTHING_FOUND = Found()
 _NO_RECORD = DeadRecord(reason="the reason is no longer stored", value=b"")
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
 SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed tasks did not finish in time: try again"
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
-# Any other outcome is reported as `TaskState.DEAD`.
-STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
 
 
+@dataclass(eq=False)
 class NodeTasks:
     """Answers queries about tasks anywhere in the cluster.
 
     Args:
-        name: This node's name.
-        ledger: This node's access to the ledger.
+        context: The parts that the whole node shares.
         flow: Knows the tasks in flight on this node.
         results: Reads results and errors from Kafka.
         reports: The progress and output of this node's tasks.
@@ -63,32 +60,24 @@ class NodeTasks:
         loss: If the cluster lost its ledger and started a new one, returns what is known about the old one's tasks.
     """
 
-    def __init__(
-        self,
-        name: str,
-        ledger: KeyService,
-        flow: FlowThread,
-        results: ResultReader,
-        reports: TaskReports,
-        delays: DelayLookup,
-        *,
-        waiters: Waiters,
-        loss: Callable[[], LedgerLoss | None],
-    ) -> None:
-        self._name, self._ledger, self._flow = name, ledger, flow
-        self._results, self._reports, self._waiters = results, reports, waiters
-        self._delays, self._loss = delays, loss
+    context: NodeContext
+    flow: FlowThread
+    results: ResultReader
+    reports: TaskReports
+    delays: DelayLookup
+    waiters: FinishWaits
+    loss: Callable[[], LedgerLoss | None]
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         """Return each key's status. Results that are not in memory are read from Kafka together."""
         deadline = time.monotonic() + timeout_s
-        cache = _RequestCache(self._ledger, self._name)
+        cache = _RequestCache(self.context)
         # The outcomes come first. The reader may not have the result of a task that finishes later during this call.
-        outcomes = {key: self._ledger.outcome(key) for key in keys}
+        outcomes = {key: self.context.ledger.outcome(key) for key in keys}
         done = [key for key, outcome in outcomes.items() if outcome is Outcome.DONE]
         dead = [key for key, outcome in outcomes.items() if outcome is not None and outcome not in STATES]
         results = self._find_results(done, deadline) if with_result and done else {}
-        failures = self._find_failures(dead, deadline) if dead else {}
+        failures = self.dead_records(dead, deadline) if dead else {}
         statuses = [
             self._status(key, outcomes[key], results.get(key, _NOTHING_FOUND), failures.get(key, _NO_RECORD), cache)
             for key in keys
@@ -100,7 +89,7 @@ class NodeTasks:
         wanted = {one.key for one in statuses if one.state in MAY_BE_DELAYED}
         if not wanted:
             return statuses
-        found, is_complete = self._delays.find(wanted, max(0.0, deadline - time.monotonic()))
+        found, is_complete = self.delays.find(wanted, max(0.0, deadline - time.monotonic()))
         for index, one in enumerate(statuses):
             if (due := found.get(one.key)) is not None and one.state in MAY_BE_DELAYED:
                 state = TaskState.DELAYED if one.state is TaskState.WAITING else one.state
@@ -125,37 +114,38 @@ class NodeTasks:
             case _:
                 return TaskStatus(key=key, state=TaskState.DEAD, error=failure.reason, error_classes=failure.classes)
 
-    def _find_failures(self, keys: Sequence[int], deadline: float) -> dict[int, DeadRecord]:
-        found = self._results.dead_records(keys, _lag_s(deadline))
+    def dead_records(self, keys: Sequence[int], deadline: float) -> dict[int, DeadRecord]:
+        """Return the dead-letter records of those dead tasks that could be read in time."""
+        found = self.results.dead_records(keys, _lag_s(deadline))
         if missing := [key for key in keys if key not in found]:
-            self._results.has_read_all_dead(_lag_s(deadline), min(missing))
-            found |= self._results.dead_records(missing, _lag_s(deadline))
+            self.results.has_read_all_dead(_lag_s(deadline), min(missing))
+            found |= self.results.dead_records(missing, _lag_s(deadline))
         return found
 
     def _find_results(self, keys: Sequence[int], deadline: float) -> dict[int, Found]:
         """Return the results of succeeded tasks. One that could not be read in time has no value and is not gone."""
-        results = self._results.find(keys)
+        results = self.results.find(keys)
         # Either these tasks returned None, or the reader has not reached their results yet.
         missing = [key for key, found in results.items() if found == _NOTHING_FOUND]
-        if missing and self._results.has_read_all(_lag_s(deadline), min(missing)):
-            for key, found in self._results.find(missing, has_read_all=True).items():
+        if missing and self.results.has_read_all(_lag_s(deadline), min(missing)):
+            for key, found in self.results.find(missing, has_read_all=True).items():
                 results[key] = Found(NONE_RESULT) if found == _NOTHING_FOUND else found
         if spans := {key: found.spans for key, found in results.items() if found.spans}:
             # Leave time to answer with the results that were read.
-            results |= self._results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
+            results |= self.results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
         return results
 
     def count(self, keys: Sequence[range], *, only_finished: bool) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
-        ended, unfinished = self._ledger.tally(keys)
+        ended, unfinished = self.context.ledger.tally(keys)
         states = Counter[TaskState]() if only_finished else self._count_unfinished(unfinished)
         return task_counts(ended, len(unfinished), states), unfinished
 
     def _count_unfinished(self, keys: Sequence[int]) -> Counter[TaskState]:
         """Count the states of those tasks that are claimed or in flight."""
-        cache = _RequestCache(self._ledger, self._name)
-        claims = self._ledger.claims_among(keys)
-        in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
+        cache = _RequestCache(self.context)
+        claims = self.context.ledger.claims_among(keys)
+        in_flight = cache.on_other_nodes.keys() | self.flow.keys_in_flight(IN_FLIGHT_MAX)
         unclaimed = in_flight.intersection(keys) - {claim.key for claim in claims}
         states = Counter({TaskState.RUNNING: len(unclaimed)})
         for (state, session), count in Counter(map(attrgetter("state", "session"), claims)).items():
@@ -169,19 +159,19 @@ class NodeTasks:
             ended = threading.Event()
             self.when_finished(keys, timeout_s, ended.set)
             ended.wait()
-        return self._waiters.unfinished(keys)
+        return self.waiters.unfinished(keys)
 
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
-        self._flow.note_waiter(keys)
-        self._waiters.add(keys, timeout_s, callback)
+        self.flow.note_waiter(keys)
+        self.waiters.add(keys, timeout_s, callback)
 
     def output(self, key: int) -> OutputView | None:
-        text = self._reports.output(key)
-        return None if text is None else OutputView(key=key, node=self._name, text=text)
+        text = self.reports.output(key)
+        return None if text is None else OutputView(key=key, node=self.context.settings.name, text=text)
 
     def _unfinished_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         status = self._unclaimed_status(key, cache)
-        claim = self._ledger.claim_of(key)
+        claim = self.context.ledger.claim_of(key)
         if claim is None:
             return status
         node, is_open = cache.session_names(claim.session)
@@ -190,16 +180,16 @@ class NodeTasks:
 
     def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         """Return an unfinished task's status as far as it is known without looking at its claim."""
-        if self._flow.is_running(key):
-            report = self._reports.progress(key)
+        if self.flow.is_running(key):
+            report = self.reports.progress(key)
             progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
-            return TaskStatus(key=key, state=TaskState.RUNNING, node=self._name, progress=progress)
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=self.context.settings.name, progress=progress)
         if key in cache.on_other_nodes:
             node, progress = cache.on_other_nodes[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
-        if (loss := self._loss()) is not None and loss.had_ended(key):
+        if (loss := self.loss()) is not None and loss.had_ended(key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
-        is_unknown = key >= self._ledger.high_water()  # the key was never issued
+        is_unknown = key >= self.context.ledger.high_water()  # the key was never issued
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 
@@ -210,21 +200,19 @@ def _lag_s(deadline: float) -> float:
 class _RequestCache:
     """The lookups that one query makes only once, and on demand."""
 
-    def __init__(self, ledger: KeyService, own_name: str) -> None:
-        self._ledger = ledger
-        self.session_names = SessionNames(ledger, own_name)
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self.session_names = SessionNames(context.ledger, context.settings.name)
 
     @cached_property
     def doubt_reasons(self) -> dict[int, str]:
-        return {key: doubt.why for key, doubt in self._ledger.in_doubt().items()}
+        return {key: doubt.why for key, doubt in self._context.ledger.in_doubt().items()}
 
     @cached_property
     def on_other_nodes(self) -> dict[int, tuple[str, ProgressView | None]]:
         """The node and progress of each key that another node has recently reported as in flight."""
         found: dict[int, tuple[str, ProgressView | None]] = {}
-        for age_s, status in self._ledger.peer_status().values():
-            if age_s < STATUS_EXPIRES_S:
-                news = decode_news(status)
-                found |= dict.fromkeys(news.in_flight, (news.name, None))
-                found |= {key: (news.name, progress) for key, progress in news.progress.items()}
+        for news in self._context.others.news():
+            found |= dict.fromkeys(news.in_flight, (news.name, None))
+            found |= {key: (news.name, progress) for key, progress in news.progress.items()}
         return found

@@ -40,7 +40,7 @@ def drop_lost_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, 
 
 def rebuild_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, bursts: BurstTable, now_ms: int) -> None:
     """Enter the queued bursts in a new or restored ledger. Raises like `drop_lost_bursts`."""
-    # `OtherNodes.before_0_5` would also count the sessions in a restored ledger, whose nodes are gone.
+    # `OtherNodes.older_than` would also count the sessions in a restored ledger, whose nodes are gone.
     protocols, own = ledger.peer_protocols(), ledger.statistics().node
     may_reopen = all(protocols.get(node, 0) >= LINK_PROTOCOL_0_5 for node in {*protocols, *ledger.members()} - {own})
     for command in rebuilding_commands(bursts, _queued(kafka, prefix), now_ms, may_reopen=may_reopen):

@@ -13,6 +13,7 @@ import json
 import logging
 import time
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.kafka.queries.span_reader import record_keys
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.node.dispatch.held import blocked_keys
@@ -74,10 +75,8 @@ class LostOrders:
             return False
 
     def _store(self, stamps: dict[str, int | None]) -> None:
-        temporary = self._path.with_suffix(".new")
         try:
-            temporary.write_text(json.dumps(stamps), encoding="utf-8")
-            temporary.replace(self._path)
+            replace_file(self._path, json.dumps(stamps).encode())
         except OSError as error:
             _log.warning("topic_stamps_not_stored path=%s why=%s", self._path, error)
 

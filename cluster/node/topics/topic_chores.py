@@ -10,20 +10,17 @@ topics.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
 
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
-from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.topics.lost_orders import LostOrders
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import delay_group, delay_topics
-from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
-from quorate.consensus import KeyService
 
 POLL_S = 1.0
 STOP_S = 5.0
@@ -38,25 +35,15 @@ class TopicChores:
     """
 
     def __init__(
-        self,
-        settings: NodeSettings,
-        ledger: KeyService,
-        settled: SettledRecords,
-        ownership: TopicOwnership,
-        orders: OrderTable,
-        watch: TopicWatch,
-        *,
-        failed: Callable[[BaseException], None],
+        self, context: NodeContext, settled: SettledRecords, ownership: TopicOwnership, watch: TopicWatch
     ) -> None:
-        self._settings, self._ledger, self._settled, self._ownership = settings, ledger, settled, ownership
+        self._settings, self._ledger = context.settings, context.ledger
+        self._settled, self._ownership = settled, ownership
         self._follower = TopicFollower(watch, watch.topics)
-        self._lost_orders = LostOrders(settings, ledger, orders, watch)
+        self._lost_orders = LostOrders(context.settings, context.ledger, context.orders, watch)
         self.delayed: int | None = None
-        self._thread = WatchedThread("topic-chores", self._run, failed)
-        self.start = self._thread.start
-
-    def stop(self) -> None:
-        self._thread.stop(STOP_S)
+        self._thread = WatchedThread("topic-chores", self._run, context.failed, stop_s=STOP_S)
+        self.start, self.stop = self._thread.start, self._thread.stop
 
     def _run(self) -> None:
         self._adjust_topics()

@@ -17,25 +17,24 @@ import logging
 import secrets
 import socket
 import threading
-import time
 from collections.abc import Callable, Collection
 from contextlib import suppress
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, SILENCE_S, Heartbeat
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
 from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
 from quorate.cluster.node.topics.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
 from quorate.cluster.values.log.topics import PARTITIONS, owner_topic, partitions_of, tasks_topic
-from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
-from quorate.consensus import ConsensusError, KeyService
+from quorate.consensus import ConsensusError
 from quorate.executor.internal_api import is_loopback
 
 # This module stores two numbers in the ledger, which has no fields for them. It therefore uses two entries in the
@@ -92,22 +91,20 @@ class TopicOwnership:
 
     def __init__(
         self,
-        settings: NodeSettings,
-        ledger: KeyService,
-        orders: OrderTable,
+        context: NodeContext,
         producer: TaskProducer,
         *,
         on_owned: Callable[[], None],
         on_caught_up: Callable[[int], None],
-        failed: Callable[[BaseException], None],
         watch: TopicWatch | None = None,
     ) -> None:
+        settings, ledger, failed = context.settings, context.ledger, context.failed
         watch = watch or TopicWatch(settings.kafka_access)
         self._follower = TopicFollower(watch, [owner_topic(settings.prefix)])
         self._is_record_lost = False  # whether the owner topic was replaced, and has not been seen with a record since
         self._settings, self._ledger, self._producer = settings, ledger, producer
         self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)  # reads the owner record
-        self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, ledger, orders)
+        self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, ledger, context.orders)
         self._on_owned, self._on_caught_up = on_owned, on_caught_up
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
@@ -181,7 +178,7 @@ class TopicOwnership:
         identity = self._local_identity() or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
-            self._write_owner(identity, self._settings.name, _now_ms(), None)
+            self._write_owner(identity, self._settings.name, wall_clock_ms(), None)
             owner = self._owner_topic.read()
         elif owner is None or owner.cluster != identity:
             self._take_over(identity, owner)
@@ -252,7 +249,7 @@ class TopicOwnership:
             "unknown" if owner is None else owner.node,
         )
         self.is_rebuilding = True
-        loss = self._rebuild.run(_now_ms(), 0 if owner is None else owner.unique_since_ms)
+        loss = self._rebuild.run(wall_clock_ms(), 0 if owner is None else owner.unique_since_ms)
         highest_lost_key = loss.below - 1
         if highest_lost_key > 0:  # Kafka had at least one key
             binding = self._ledger.bind(LOST, highest_lost_key, 1 << IDENTITY_BITS)
@@ -286,7 +283,7 @@ class TopicOwnership:
                 raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
             self._is_record_lost &= owner is None
             if self._is_record_lost:
-                self._write_owner(identity, self._settings.name, _now_ms(), None, self.loss)
+                self._write_owner(identity, self._settings.name, wall_clock_ms(), None, self.loss)
             elif owner is None or (list(owner.nodes), owner.host) == (nodes, host_if_loopback(self._ledger.members())):
                 # There is no record, or it already lists these nodes and this host.
                 self._recorded_nodes = nodes
@@ -311,7 +308,3 @@ class TopicOwnership:
             self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), fixed_partition=PARTITION
         )
         is_answered.wait(WRITE_TIMEOUT_S)
-
-
-def _now_ms() -> int:
-    return time.time_ns() // 1_000_000

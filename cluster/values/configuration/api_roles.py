@@ -1,4 +1,4 @@
-"""The roles of API tokens, and the role that each call requires.
+"""The roles of API tokens. `rpc/operator_calls.py` has the role that each call requires.
 
 The token file has one line per token: ROLE NAME TOKEN. Each role includes the lower ones. NAME appears in the log.
 """
@@ -24,19 +24,6 @@ class Role(IntEnum):
     OPERATE = 3
 
 
-# By RPC name. Calls that are not listed require OPERATE. SessionEnded reports that another node has stopped. It needs
-# no token, because the receiving node verifies the report itself.
-REQUIRED_ROLES = {
-    "SessionEnded": Role.ANYONE,
-    **dict.fromkeys(("Submit", "Reserve", "Cancel", "FreeUnique", "PauseLimit"), Role.SUBMIT),
-    **dict.fromkeys(
-        ("Status", "Wait", "Count", "View", "Members", "Lanes", "Runs", "Labels", "Limits", "Handlers"), Role.READ
-    ),
-    **dict.fromkeys(("Output", "Dead", "Delayed", "Doubts", "Overtaken", "Schedules"), Role.READ),
-    **dict.fromkeys(("History", "Explain", "Machine", "Queues", "Unfinished"), Role.READ),
-}
-
-
 @dataclass(frozen=True, slots=True)
 class Caller:
     """One line of the token file."""
@@ -44,10 +31,6 @@ class Caller:
     name: str
     role: Role
     token: str = field(repr=False)
-
-
-def needed_role(call: str) -> Role:
-    return REQUIRED_ROLES.get(call, Role.OPERATE)
 
 
 def caller_of(token: str, callers: Sequence[Caller]) -> Caller | None:

@@ -12,7 +12,6 @@ from typing import Any, Self
 
 # Properties whose names end like this hold secrets.
 SECRET_ENDS = (".password", ".secret", ".passphrase", ".pem", ".config")
-SECURITY_PREFIXES = ("security.", "sasl.", "ssl.")
 REMOVE_QUOTES = "remove the quotes, which count as part of the value"
 # A client gives up a silent broker only when a request times out, by default after a minute. Kafka fails over in 9 s.
 DEFAULTS = {"socket.timeout.ms": 10_000}

@@ -54,43 +54,27 @@ JAAS_PROPERTIES = {
     "scope": "sasl.oauthbearer.scope",
 }
 
-# The properties that operators may not set (`REFUSED`), with the reasons for the error message.
-_STORED = "nodes depend on it to know which records Kafka has stored"
-_GROUP = "nodes join no consumer group, and choose the groups that store their offsets"
-_OFFSETS = "an offset is committed only after a quorum has marked its task"
-_TOPICS = "nodes create and configure their own topics"
-REFUSED = {
-    "acks": "use `--acks` for submits; all other writes wait for all in-sync replicas",
-    "request.required.acks": "use `--acks` for submits; all other writes wait for all in-sync replicas",
-    "enable.idempotence": _STORED,
-    "enable.gapless.guarantee": _STORED,
-    "transactional.id": _STORED,
-    "retries": _STORED,
-    "message.send.max.retries": _STORED,
-    "message.timeout.ms": _STORED,
-    "delivery.timeout.ms": _STORED,
-    "delivery.report.only.error": _STORED,
-    "enabled_events": _STORED,
-    "test.mock.num.brokers": _STORED,
-    "partitioner": "related tasks must be stored in the same partition",
-    "group.id": _GROUP,
-    "group.instance.id": _GROUP,
-    "group.protocol": _GROUP,
-    "group.protocol.type": _GROUP,
-    "group.remote.assignor": _GROUP,
-    "partition.assignment.strategy": _GROUP,
-    "heartbeat.interval.ms": _GROUP,
-    "max.poll.interval.ms": _GROUP,
-    "enable.auto.commit": _OFFSETS,
-    "auto.commit.interval.ms": _OFFSETS,
-    "enable.auto.offset.store": _OFFSETS,
-    "offset.store.method": _OFFSETS,
-    "auto.offset.reset": _OFFSETS,
-    "enable.partition.eof": _OFFSETS,
-    "allow.auto.create.topics": _TOPICS,
-    "topic.metadata.refresh.interval.ms": _TOPICS,
-    "metadata.max.age.ms": _TOPICS,
+# The properties that operators may not set, by the reason that the error message gives.
+_REFUSED_BY_REASON = {
+    "use `--acks` for submits; all other writes wait for all in-sync replicas": "acks request.required.acks",
+    "nodes depend on it to know which records Kafka has stored": (
+        "enable.idempotence enable.gapless.guarantee transactional.id retries message.send.max.retries "
+        "message.timeout.ms delivery.timeout.ms delivery.report.only.error enabled_events test.mock.num.brokers"
+    ),
+    "related tasks must be stored in the same partition": "partitioner",
+    "nodes join no consumer group, and choose the groups that store their offsets": (
+        "group.id group.instance.id group.protocol group.protocol.type group.remote.assignor "
+        "partition.assignment.strategy heartbeat.interval.ms max.poll.interval.ms"
+    ),
+    "an offset is committed only after a quorum has marked its task": (
+        "enable.auto.commit auto.commit.interval.ms enable.auto.offset.store offset.store.method auto.offset.reset "
+        "enable.partition.eof"
+    ),
+    "nodes create and configure their own topics": (
+        "allow.auto.create.topics topic.metadata.refresh.interval.ms metadata.max.age.ms"
+    ),
 }
+REFUSED = {name: reason for reason, names in _REFUSED_BY_REASON.items() for name in names.split()}
 
 
 def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str]) -> KafkaAccess:

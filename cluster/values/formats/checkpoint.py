@@ -22,6 +22,7 @@ from pyroaring import BitMap64
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.log_record import CHECKPOINT_MAGIC, decode_queue
+from quorate.cluster.values.formats.unpacking import unpack
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, QueueId
 
 HEAD = CHECKPOINT_MAGIC + b"\x01"
@@ -93,10 +94,7 @@ def encode_checkpoint(checkpoint: Checkpoint, checkpoint_id: int) -> list[bytes]
 
 def decode_piece(value: bytes) -> Piece:
     """Decode one record of a checkpoint. Raises `RecordError` if it is damaged or has an unknown version."""
-    try:
-        fields = msgpack.unpackb(value[len(HEAD) :]) if value.startswith(HEAD) else None
-    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
-        raise RecordError(f"the checkpoint record is damaged: {type(error).__name__}") from error
+    fields = unpack(value[len(HEAD) :], "the checkpoint record") if value.startswith(HEAD) else None
     match fields:
         case [int(checkpoint_id), int(number), int(total), bytes(data)] if 0 <= number < total:
             return Piece(checkpoint_id, number, total, data)

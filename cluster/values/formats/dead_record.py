@@ -15,6 +15,8 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from quorate.cluster.values.log.topics import PRIORITIES
+
 REASON_CHARACTERS_MAX = 20_000
 ATTEMPTS_MAX = 100  # only the newest are kept, so that a record stays below Kafka's message size limit
 WHO_CHARACTERS_MAX = 200
@@ -50,6 +52,12 @@ class DeadRecord:
     topic: str = ""
     classes: tuple[str, ...] = ()
 
+    @property
+    def priority(self) -> str:
+        """The task's priority, which is the last part of `topic`."""
+        priority = self.topic.rpartition(".")[2]
+        return priority if priority in PRIORITIES else "normal"
+
 
 class Verb(enum.StrEnum):
     """An operator's action on a dead task."""
@@ -77,14 +85,9 @@ class Settlement:
 def encode_dead(
     reason: str, value: bytes, *, attempts: Sequence[Attempt] = (), topic: str = "", classes: Sequence[str] = ()
 ) -> bytes:
-    details: dict[str, Any] = {}
-    if attempts:
-        details["attempts"] = [list(one) for one in attempts[-ATTEMPTS_MAX:]]
-    if topic:
-        details["topic"] = topic
-    if classes:
-        details["classes"] = list(classes)
-    return bytes(msgpack.packb([reason[:REASON_CHARACTERS_MAX], value, details]))
+    details = {"attempts": attempts[-ATTEMPTS_MAX:], "topic": topic, "classes": classes}
+    present = {name: detail for name, detail in details.items() if detail}
+    return bytes(msgpack.packb([reason[:REASON_CHARACTERS_MAX], value, present]))
 
 
 def encode_settlement(settlement: Settlement) -> bytes:

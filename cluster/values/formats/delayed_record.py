@@ -15,6 +15,7 @@ import msgpack
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import revision_of
+from quorate.cluster.values.formats.unpacking import unpack
 from quorate.cluster.values.log.topics import DUE, PRIORITIES, QUEUES
 
 MAGIC = b"QD"
@@ -65,10 +66,7 @@ def decode_delayed(value: bytes | None) -> Delayed:
         raise RecordError(
             f"the delayed record has version {value[2]}, this node reads up to version {VERSION}: upgrade this node"
         )
-    try:
-        fields = msgpack.unpackb(value[3:])
-    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
-        raise RecordError(f"the delayed record is damaged: {type(error).__name__}") from error
+    fields = unpack(value[3:], "the delayed record")
     match fields:
         case [int() as due_ms, str() as queue, bytes() as envelope] if queue in PRIORITIES_BY_VERSION[value[2]]:
             return Delayed(due_ms, queue, envelope)

@@ -3,7 +3,8 @@
 Layout: two magic bytes, a version byte, then msgpack `[index, columns]`. The *index* has the node, the numbers of
 recorded and omitted runs, the ranges of times and keys, the handlers and the states. A search can therefore skip most
 blocks without decompressing them. The *columns* are zlib-compressed msgpack, one per field. Keys and times are
-delta-encoded, and a constant column is stored as one number, so a successful run takes a few bytes.
+delta-encoded, and a constant column is stored as one number, so a successful run takes a few bytes. If a run has
+a tenant, that column follows as a second zlib stream, which nodes before 0.5 ignore.
 """
 
 from __future__ import annotations
@@ -14,11 +15,12 @@ from dataclasses import dataclass
 from enum import StrEnum
 from itertools import accumulate
 from operator import sub
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import msgpack
 
 from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.unpacking import unpack
 
 MAGIC = b"QH"
 VERSION = 1
@@ -28,6 +30,7 @@ RUNS_MAX = 20_000  # per block
 BLOCK_BYTES_MAX = 900_000  # below the broker's default message size limit
 WAIT_MS_MIN = -(2**40)  # clock skew can make the time from submit to end negative, but never this much
 COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # decompressed; no node writes more
+_INDEX_TYPES = (str, int, int, int, int, int, int)  # of the first fields of `HistoryBlock`
 LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
 
@@ -61,9 +64,10 @@ class EndedRun(NamedTuple):
     run_ms: int = 0
     error: str = ""
     again_ms: int = 0
+    tenant: str = ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, slots=True)
 class HistoryBlock:
     """A block's index and compressed `columns`. `left_out` counts successful runs that were not recorded."""
 
@@ -103,6 +107,13 @@ class HistoryBlock:
                 runs[at] = runs[at]._replace(error=str(error))
             for at, wait_ms in again.items():
                 runs[at] = runs[at]._replace(again_ms=runs[at].ended_ms + wait_ms)
+            if inflater.unused_data:
+                names, tenants = msgpack.unpackb(
+                    zlib.decompressobj().decompress(inflater.unused_data, COLUMNS_BYTES_MAX)
+                )
+                runs = [
+                    run._replace(tenant=str(names[at])) for run, at in zip(runs, self._column(tenants), strict=True)
+                ]
         except Exception as error:  # zlib and msgpack raise several unrelated classes for broken bytes
             raise RecordError(f"a record of the history is damaged: {type(error).__name__}") from error
         return runs
@@ -128,7 +139,7 @@ def encode_blocks(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> Ite
 
 def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> bytes:
     """Encode one block. `runs` must not be empty."""
-    keys, handlers, kinds, states, attempts, submitted, ended, run_ms, errors, again = zip(*runs, strict=True)
+    keys, handlers, kinds, states, attempts, submitted, ended, run_ms, errors, again, tenants = zip(*runs, strict=True)
     handler_names, kind_names, state_names = (tuple(dict.fromkeys(names)) for names in (handlers, kinds, states))
     waits = list(map(sub, ended, submitted))  # the submit time is stored as its distance from the end
     if min(waits) < WAIT_MS_MIN:  # an implausible submit time, from a task record that another program wrote
@@ -148,7 +159,10 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
         {at: again_ms - ended[at] for at, again_ms in enumerate(again) if again_ms} if any(again) else {},
     )
     index = (node, len(runs), left_out, min(ended), max(ended), min(keys), max(keys), handler_names, state_names)
-    return HEAD + bytes(msgpack.packb((index, zlib.compress(msgpack.packb(columns), LEVEL))))
+    compressed = zlib.compress(msgpack.packb(columns), LEVEL)
+    if any(tenant_names := tuple(dict.fromkeys(tenants))):
+        compressed += zlib.compress(msgpack.packb((tenant_names, _indexes(tenants, tenant_names))), LEVEL)
+    return HEAD + bytes(msgpack.packb((index, compressed)))
 
 
 def decode_block(value: bytes) -> HistoryBlock:
@@ -157,37 +171,12 @@ def decode_block(value: bytes) -> HistoryBlock:
         raise RecordError("the record is not a Quorate history record (magic bytes missing)")
     if value[2:3] != HEAD[2:]:
         raise RecordError(f"the record has history version {value[2:3].hex()}, this node reads version {VERSION}")
-    try:
-        fields: Any = msgpack.unpackb(value[3:])
-    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
-        raise RecordError(f"a record of the history is damaged: {type(error).__name__}") from error
+    fields = unpack(value[3:], "a record of the history")
     match fields:
-        case [
-            [
-                str() as node,
-                int() as count,
-                int() as left_out,
-                int() as first_ms,
-                int() as last_ms,
-                int() as key_min,
-                int() as key_max,
-                list() as handlers,
-                list() as states,
-            ],
-            bytes() as columns,
-        ]:
-            return HistoryBlock(
-                node=node,
-                count=count,
-                left_out=left_out,
-                first_ms=first_ms,
-                last_ms=last_ms,
-                key_min=key_min,
-                key_max=key_max,
-                handlers=tuple(map(str, handlers)),
-                states=tuple(map(str, states)),
-                columns=columns,
-            )
+        case [[*index, list() as handlers, list() as states], bytes() as columns] if (
+            tuple(map(type, index)) == _INDEX_TYPES
+        ):
+            return HistoryBlock(*index, tuple(map(str, handlers)), tuple(map(str, states)), columns)  # type: ignore[call-arg]
     raise RecordError("a record of the history has unexpected fields")
 
 

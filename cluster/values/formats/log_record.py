@@ -19,6 +19,7 @@ import msgpack
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.formats.unpacking import unpack
 from quorate.cluster.values.log.legacy_topics import read_legacy
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
@@ -136,8 +137,5 @@ def _header_size(value: bytes) -> int:
 
 @lru_cache(HEADERS_CACHED)
 def _decode_header(header: bytes) -> QueueId:
-    try:
-        fields = msgpack.unpackb(header[FIXED_BYTES:])
-    except Exception as error:  # msgpack raises several unrelated classes for broken bytes
-        raise RecordError(f"the record's header is damaged: {type(error).__name__}") from error
+    fields = unpack(header[FIXED_BYTES:], "the record's header")
     return decode_queue(fields)

@@ -1,7 +1,6 @@
 """The topics in which versions 0.1 and 0.2 stored tasks: one per lane and priority, and `<prefix>.parked`.
 
-New clusters do not have them. In an upgraded cluster, nodes write to the lane topics until the cluster has switched
-to the task topic, and read all of these topics like the task topic for as long as they exist.
+New clusters do not have them. An upgraded cluster reads them like the task topic for as long as they exist.
 
 A record of the parked topic is msgpack `[original topic, envelope]`. `QUEUES` lists all priorities.
 """

@@ -7,6 +7,7 @@ committed, or *given back* to be dispatched again.
 from __future__ import annotations
 
 import enum
+import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -98,10 +99,5 @@ class StoredRecord(NamedTuple):
 
 def parse_place(text: str) -> tuple[int, int] | None:
     """Parse "PARTITION:OFFSET", or return None if the text has another form."""
-    partition, colon, offset = text.partition(":")
-    if (
-        not (colon and partition.isdecimal() and offset.isdecimal() and text.isascii())
-        or len(text) > PLACE_CHARACTERS_MAX
-    ):
-        return None
-    return int(partition), int(offset)
+    found = re.fullmatch(r"([0-9]+):([0-9]+)", text) if len(text) <= PLACE_CHARACTERS_MAX else None
+    return None if found is None else (int(found[1]), int(found[2]))

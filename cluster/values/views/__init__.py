@@ -26,6 +26,7 @@ from quorate.cluster.values.views.lanes import (
     LimitsView,
     NamedLimitView,
     RunningView,
+    TenantUseView,
 )
 from quorate.cluster.values.views.nodes import (
     DrainState,
@@ -83,6 +84,7 @@ __all__ = [
     "SettledView",
     "SourceView",
     "TaskFilter",
+    "TenantUseView",
     "UnfinishedPage",
     "UnfinishedView",
     "WaitingView",

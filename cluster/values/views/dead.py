@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from quorate.cluster.values.task import TaskDescription
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadFilter:
@@ -18,6 +20,7 @@ class DeadFilter:
         since_ms: Only tasks that failed at or after this time, in milliseconds since the Unix epoch.
         error: A case-insensitive substring of the error message.
         outcome: `"dead"` or `"abandoned"`, as in `DeadView`.
+        tenant: The tenant ID.
     """
 
     keys: tuple[int, ...] = ()
@@ -26,6 +29,7 @@ class DeadFilter:
     since_ms: int = 0
     error: str = ""
     outcome: str = ""
+    tenant: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -63,6 +67,7 @@ class DeadView:
         settled: A note such as `"discarded by alice"` if it has been retried or discarded, otherwise empty.
         outcome: `"dead"`, or `"abandoned"` for an at-most-once task that may have run and is not run again.
         retried_as: The key of the task that retries it, or 0.
+        description: Its tenant and options, or `None` if the record is not a task.
     """
 
     key: int
@@ -78,6 +83,7 @@ class DeadView:
     settled: str = ""
     outcome: str = ""
     retried_as: int = 0
+    description: TaskDescription | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from quorate.cluster.values.task import TaskDescription
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskFilter:
@@ -17,6 +19,7 @@ class TaskFilter:
         since_ms: Only runs that ended at or after this time, in milliseconds since the Unix epoch.
         until_ms: Only runs that ended before this time. 0 means no limit.
         error: A case-insensitive substring of the error message.
+        tenant: The tenant ID.
     """
 
     keys: tuple[int, ...] = ()
@@ -26,6 +29,7 @@ class TaskFilter:
     since_ms: int = 0
     until_ms: int = 0
     error: str = ""
+    tenant: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -45,6 +49,7 @@ class RunView:
         run_s: The run time, or 0 if it was under a millisecond or not measured.
         error: The error message, or empty.
         again_ms: For a failed run, when the retry is due, in milliseconds since the Unix epoch.
+        tenant: The task's `tenant` option.
     """
 
     key: int
@@ -58,6 +63,7 @@ class RunView:
     run_s: float = 0.0
     error: str = ""
     again_ms: int = 0
+    tenant: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -112,6 +118,7 @@ class ExplainView:
         error: The last error of a dead or unfinished task, or empty.
         traceback: The traceback of that error, or empty.
         arguments: The encoded arguments of an unfinished task, or `None` if its record was not found.
+        description: Its tenant and options, or `None` if they were not found.
     """
 
     key: int
@@ -124,3 +131,4 @@ class ExplainView:
     error: str = ""
     traceback: str = ""
     arguments: bytes | None = None
+    description: TaskDescription | None = None

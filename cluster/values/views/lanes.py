@@ -122,6 +122,21 @@ class ChangeView:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TenantUseView:
+    """One tenant's use of a named limit.
+
+    Attributes:
+        tenant: The tenant ID.
+        value: The value in force for this tenant.
+        used: The units that are in use.
+    """
+
+    tenant: str
+    value: int
+    used: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class NamedLimitView:
     """A named limit that handlers declare.
 
@@ -132,6 +147,7 @@ class NamedLimitView:
         scope: `"cluster"`, `"node"` or `"tenant"`.
         handlers: The handlers that use it.
         used: The units that are in use, or `None` for a limit of each node or tenant.
+        tenants: For a limit of each tenant, the use by the tenants that were requested, highest first.
     """
 
     subject: str
@@ -140,6 +156,7 @@ class NamedLimitView:
     scope: str
     handlers: tuple[str, ...] = ()
     used: int | None = None
+    tenants: tuple[TenantUseView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -118,7 +118,7 @@ class NodeView:
         why_not_ready: Why the node is not ready. Empty if it is ready or runs version 0.1.
         ledger_lost_ms: When a lost ledger was replaced, in milliseconds since the Unix epoch, if that happened within
             the last week. Otherwise 0.
-        upgrade_waits_for: The peer addresses of the old or absent nodes that keep a rolling upgrade from finishing.
+        upgrade_waits_for: The old or absent nodes that hold up an upgrade to 0.3.0 or 0.4.0. Later versions name none.
         problems: Its lasting problems with Kafka or its disk. Empty if it runs a version before 0.4.
         start_errors: For each type of worker that it cannot start, the handler source and the error.
     """

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from quorate.cluster.values.task import TaskDescription
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueView:
@@ -74,6 +76,7 @@ class UnfinishedView:
         arguments: The encoded arguments if they were requested, otherwise `None`. Also `None` for a running task
             whose arguments exceed 32 kB.
         metadata: Its `NewTask.metadata`, if the arguments were requested.
+        description: Its tenant and options, or `None` if a node before 0.5 has reported the task.
     """
 
     key: int
@@ -89,6 +92,7 @@ class UnfinishedView:
     error: str = ""
     arguments: bytes | None = None
     metadata: bytes = b""
+    description: TaskDescription | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -6,18 +6,23 @@ it. `TEXTS` names the options that are strings, and `SECONDS` those that are dur
 
 from __future__ import annotations
 
+import inspect
+import re
 from collections import defaultdict
 from dataclasses import Field
-from typing import Any
+from enum import Enum
+from types import UnionType
+from typing import Any, get_args, get_origin, get_type_hints
 
 from quorate.cluster.client.submitting.json_tasks import SECONDS, TEXTS
 from quorate.cluster.values.definition import help_of
-from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP, CancelState, NewTask, TaskState
+from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP, Cancellation, NewTask, TaskStatus
 from quorate.cluster.web.api.requests import WAIT_MAX_S
-from quorate.cluster.web.api.responses import ERRORS, FAILURES
+from quorate.cluster.web.api.responses import ERRORS, FAILURES, STATUS_FIELDS
 
 Json = dict[str, Any]
 
+JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", bytes: "string"}
 COMMON_ERRORS = ("invalid", "unauthenticated", "permission-denied", "resource-exhausted", "internal", "unavailable")
 SUBMIT_ERRORS = ("request-timeout", "too-large", "unsupported-media-type", "unknown-handler")
 RESULT_ERRORS = (*(state.value for state in FAILURES), "result-gone")
@@ -40,6 +45,7 @@ def openapi_document() -> Json:
 
 def _paths() -> Json:
     key = _parameter("key", "path", _ref("Key"), "The task's key.") | {"required": True}
+    describe = _parameter("describe", "query", {"type": "boolean"}, "Also search for the task's `description`.")
     wait_s = {"type": "number", "minimum": 0, "maximum": WAIT_MAX_S, "default": 0}
     submit = {
         "operationId": "submitTask",
@@ -58,8 +64,14 @@ def _paths() -> Json:
     status = {
         "operationId": "getTask",
         "summary": "Return a task's status.",
-        "parameters": [key],
+        "parameters": [key, describe],
         "responses": {"200": _content("Status", "The status."), **_errors()},
+    }
+    find = {
+        "operationId": "findTask",
+        "summary": "Return the status of the task that has an idempotency key.",
+        "parameters": [_parameter("unique", "query", {"type": "string"}, "The key.") | {"required": True}, describe],
+        "responses": {"200": _content("Status", "The status."), **_errors("not-found")},
     }
     cancel = {
         "operationId": "cancelTask",
@@ -81,7 +93,7 @@ def _paths() -> Json:
         },
     }
     return {
-        "/tasks": {"post": submit},
+        "/tasks": {"post": submit, "get": find},
         "/tasks/{key}": {"get": status, "delete": cancel},
         "/tasks/{key}/result": {"get": result},
     }
@@ -89,8 +101,8 @@ def _paths() -> Json:
 
 def _schemas() -> Json:
     key = _ref("Key")
-    node = _value("string null", "The node that holds or last held the task, if known.")
-    classes = _value("array", "A dead task's exception class and its bases.", items={"type": "string"})
+    status = _properties(TaskStatus)
+    due_ms = _value("integer null", "When a delayed task or a retry is due, in Unix milliseconds.")
     new_task = {
         "handler": _value("string", "The handler's name.", minLength=1),
         "args": _value(
@@ -103,42 +115,42 @@ def _schemas() -> Json:
         "after": _value("array", help_of(NewTask, "after"), items=key),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},
     }
-    progress = _object(
-        done=_value("number", "The amount of work completed."),
-        total=_value("number null", "The total amount of work, if known."),
-        note=_value("string", "The current step."),
-    )
     error = _object(
         code=_value("string", "The reason, for programs.", enum=list(ERRORS)),
         error=_value("string", "The reason, for people."),
         key=key | {"description": "The task that failed, or the key with which to retry a submit."},
         retry_after_s=_value("number", "Seconds to wait before retrying after `resource-exhausted`."),
-        error_classes=classes,
+        error_classes=status["error_classes"],
     )
     return {
         "Key": _value("string", "A 64-bit task key, as a string for JavaScript's sake.", pattern="^[0-9]{1,19}$"),
         "NewTask": _object(**new_task) | {"required": ["handler"], "additionalProperties": False},
         "Submitted": _object(key=key, is_new=_value("boolean", "False if the idempotency key was already taken.")),
-        "Status": _object(
-            key=key,
-            state=_value("string", "The task's state.", enum=[state.value for state in TaskState]),
-            error=_value("string null", "The last error of a dead or retrying task, or why the task is in doubt."),
-            error_classes=classes,
-            node=node,
-            attempt=_value("integer", "The attempt number of the latest claim on an unfinished task, or 0."),
-            due_ms=_value("integer null", "When a delayed task or a retry is due, in Unix milliseconds."),
-            progress=progress | _value("object null", "The progress that a running handler last reported."),
-        ),
+        "Status": _object(**{name: status[name] for name in STATUS_FIELDS} | {"key": key, "due_ms": due_ms}),
         "Result": _object(key=key, result={"description": "The return value. Types that JSON lacks are strings."}),
-        "Cancellation": _object(
-            key=key,
-            state=_value("string", "The outcome of the request.", enum=[state.value for state in CancelState]),
-            node=node,
-            attempt=_value("integer", "The last attempt that failed before the cancellation, or 0."),
-            why=_value("string", "A further explanation, or empty."),
-        ),
+        "Cancellation": _object(**_properties(Cancellation) | {"key": key}),
         "Error": error | {"required": ["code", "error"]},
     }
+
+
+def _properties(kind: type) -> Json:
+    """Return the schemas of a dataclass's fields, each with the description that the class's docstring has."""
+    helps = dict(re.findall(r"^    (\w+): (.+(?:\n        .+)*)", inspect.getdoc(kind) or "", re.MULTILINE))
+    hints = get_type_hints(kind)
+    return {
+        name: _schema(hint) | {"description": " ".join(helps.get(name, "").split())} for name, hint in hints.items()
+    }
+
+
+def _schema(hint: Any) -> Json:
+    if isinstance(hint, UnionType):  # with None
+        schema = _schema(get_args(hint)[0])
+        return schema | {"type": [schema["type"], "null"]}
+    if get_origin(hint) is tuple:
+        return {"type": "array", "items": _schema(get_args(hint)[0])}
+    if issubclass(hint, Enum):
+        return {"type": "string", "enum": [member.value for member in hint]}
+    return {"type": JSON_TYPES[hint]} if hint in JSON_TYPES else _object(**_properties(hint))
 
 
 def _option(option: Field[Any]) -> Json:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from quorate.cluster.client.submitting.json_tasks import parse_json, task_from_json
@@ -61,8 +61,8 @@ def parse_wait_s(text: str) -> float:
     return wait_s
 
 
-def parse_kill(text: str) -> bool:
-    """Parse the query parameter `kill`."""
-    if text not in ("true", "false"):
-        raise Refused(f"kill is {text[:40]!r}: use true or false")
+def parse_flag(query: Mapping[str, str], name: str) -> bool:
+    """Parse a query parameter that is false by default."""
+    if (text := query.get(name, "false")) not in ("true", "false"):
+        raise Refused(f"{name} is {text[:40]!r}: use true or false")
     return text == "true"

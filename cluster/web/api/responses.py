@@ -10,6 +10,7 @@ import math
 from base64 import b64encode
 from dataclasses import asdict
 from datetime import date
+from enum import Enum
 from typing import Any, NamedTuple
 
 from starlette.responses import Response
@@ -26,7 +27,7 @@ ERRORS = {  # by error code; includes the values of `Submitted.code`
     "invalid": ErrorCode(400, "The request, an option or the arguments are invalid"),
     "unauthenticated": ErrorCode(401, "The token is missing or unknown"),
     "permission-denied": ErrorCode(403, "The role, `Origin` or `Host` is not permitted"),
-    "not-found": ErrorCode(404, "The path does not exist"),
+    "not-found": ErrorCode(404, "The path or the idempotency key does not exist"),
     "method-not-allowed": ErrorCode(405, "The path does not support the method"),
     "request-timeout": ErrorCode(408, "The body did not arrive in time"),
     "dead": ErrorCode(409, "The task failed permanently"),
@@ -40,6 +41,7 @@ ERRORS = {  # by error code; includes the values of `Submitted.code`
     "internal": ErrorCode(500, "The node failed unexpectedly"),
     "unavailable": ErrorCode(503, "No node, quorum or broker responded in time; retry"),
 }
+STATUS_FIELDS = ("key", "state", "error", "traceback", "error_classes", "node", "attempt", "progress", "description")
 FAILURES = {  # the final states without a result, whose names are also error codes
     TaskState.DEAD: "failed permanently",
     TaskState.CANCELLED: "was cancelled or purged",
@@ -79,17 +81,8 @@ def submit_response(answer: Submitted) -> Response:
 
 def status_response(status: TaskStatus, http_status: int = 200) -> Response:
     """Return a task's status."""
-    body = {
-        "key": str(status.key),
-        "state": status.state.value,
-        "error": status.error,
-        "error_classes": status.error_classes,
-        "node": status.node,
-        "attempt": status.attempt,
-        "due_ms": status.due_ms or None,
-        "progress": status.progress and asdict(status.progress),
-    }
-    return json_response(body, http_status)
+    body = {name: value for name, value in asdict(status).items() if name in STATUS_FIELDS}
+    return json_response(body | {"key": str(status.key), "due_ms": status.due_ms or None}, http_status)
 
 
 def failure_response(status: TaskStatus) -> Response:
@@ -105,10 +98,7 @@ def result_response(key: int, value: object) -> Response:
 
 def cancel_response(answer: Cancellation) -> Response:
     """Return the outcome of a cancellation."""
-    state = answer.state.value
-    return json_response(
-        {"key": str(answer.key), "state": state, "node": answer.node, "attempt": answer.attempt, "why": answer.why}
-    )
+    return json_response(asdict(answer) | {"key": str(answer.key)})
 
 
 def _json_value(value: object) -> Any:
@@ -116,6 +106,8 @@ def _json_value(value: object) -> Any:
     match value:
         case float() if not math.isfinite(value):
             return json.dumps(value)  # "NaN", "Infinity" or "-Infinity"
+        case Enum():
+            return value.value
         case None | int() | float() | str():
             return value
         case list() | tuple():

@@ -20,12 +20,12 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from quorate.cluster.client.async_client import AsyncClient
-from quorate.cluster.values.configuration.api_roles import needed_role
+from quorate.cluster.rpc.operator_calls import needed_role
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, ResultGone, WaitTimeout
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.api import responses
 from quorate.cluster.web.api.openapi import openapi_document
-from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_kill, parse_wait_s, submitted_task
+from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_flag, parse_wait_s, submitted_task
 from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
 from quorate.cluster.web.lists import key_of
 from quorate.cluster.web.node_calls import TIMEOUT_S, NodeCalls
@@ -44,7 +44,17 @@ async def _submit(client: AsyncClient, request: Request) -> Response:
 
 
 async def _status(client: AsyncClient, request: Request) -> Response:
-    return responses.status_response(await client.status(key_of(request.path_params["key"])))
+    key, describe = key_of(request.path_params["key"]), parse_flag(request.query_params, "describe")
+    return responses.status_response(await client.status(key, describe=describe))
+
+
+async def _find(client: AsyncClient, request: Request) -> Response:
+    describe = parse_flag(request.query_params, "describe")
+    if not (unique := request.query_params.get("unique")):
+        raise Refused("give the task's idempotency key in the query parameter unique")
+    if not (key := await client.find_unique(unique)):
+        return responses.error_response("not-found", f"no task has the idempotency key {unique[:100]!r}")
+    return responses.status_response(await client.status(key, describe=describe))
 
 
 async def _result(client: AsyncClient, request: Request) -> Response:
@@ -62,7 +72,7 @@ async def _result(client: AsyncClient, request: Request) -> Response:
 
 
 async def _cancel(client: AsyncClient, request: Request) -> Response:
-    key, kill = key_of(request.path_params["key"]), parse_kill(request.query_params.get("kill", "false"))
+    key, kill = key_of(request.path_params["key"]), parse_flag(request.query_params, "kill")
     (answer,) = await client.cancel([key], kill=kill)
     return responses.cancel_response(answer)
 
@@ -83,8 +93,11 @@ class Operation:
 
 
 OPERATIONS: Mapping[str, Mapping[str, Operation]] = {
-    "/tasks": {"POST": Operation(_submit, "Submit")},
-    "/tasks/{key}": {"GET": Operation(_status, "Status"), "DELETE": Operation(_cancel, "Cancel", ("kill",))},
+    "/tasks": {"POST": Operation(_submit, "Submit"), "GET": Operation(_find, "FindUnique", ("unique", "describe"))},
+    "/tasks/{key}": {
+        "GET": Operation(_status, "Status", ("describe",)),
+        "DELETE": Operation(_cancel, "Cancel", ("kill",)),
+    },
     "/tasks/{key}/result": {"GET": Operation(_result, "Wait", ("wait_s",))},
 }
 

@@ -18,7 +18,7 @@ import limits from "./pages/limits.js";
 // Each page module exports a `title` and `view(context)`. It may also list the `live` parts that the node streams to it,
 // `load(query)` its data once, and allow periodic reloads with `isSteady(query)`.
 const pages = { "": cluster, queues, lanes, handlers, tasks, delayed, dead, doubts, schedules, limits };
-const state = { visitor: null, signInError: "", live: {}, errors: {}, data: null, loadError: "", loading: false, lostAt: 0, name: "", query: {} };
+const state = { visitor: undefined, signInError: "", live: {}, errors: {}, data: null, loadError: "", loading: false, lostAt: 0, name: "", query: {} };
 const live = new Live(
   (part, update) => {
     state.lostAt = 0;
@@ -130,6 +130,7 @@ function alarms() {
 }
 
 function frame() {
+  if (state.visitor === undefined && !state.signInError) return html`<main><h1>Quorate</h1><p class="dim">Loading…</p></main>`;
   if (!state.visitor) {
     return html`<main><h1>Quorate</h1>${state.signInError ? html`<p role="alert">${state.signInError}</p>` : nothing}
       <form @submit=${submitToken}><label>Token<input class="wide" name="token" type="password" autocomplete="current-password" required></label><button class="strong">Sign in</button></form>

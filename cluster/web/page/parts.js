@@ -48,6 +48,12 @@ export const searchProgress = ({ looked, total }) => (looked < total ? `; ${coun
 export const options = (labels, chosen) =>
   Object.entries(labels).map(([value, label]) => html`<option value=${value} ?selected=${value === (chosen ?? "")}>${label}</option>`);
 
+// The handler's column of a list of tasks or runs.
+export function handlerLabel(one) {
+  const tenant = one.tenant ?? one.description?.tenant;
+  return `${one.handler} ${one.kind}${tenant ? ` (${tenant})` : ""}`;
+}
+
 export const errorLine = (text) => html`<span class="break" title=${text || ""}>${firstLine(text)}</span>`;
 
 // Asks for confirmation, then runs the action and shows its progress. Resolves to whether it was performed.

@@ -8,7 +8,7 @@ thread may read.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Generic, TypeVar
 from zlib import crc32
 
@@ -116,7 +116,8 @@ class PackedMap(Generic[Key]):
 
     def freeze(self) -> Iterator[bytes]:
         """Capture the map for a snapshot, and return an iterator over its serialized pieces, which `load` reads."""
-        return _pieces(dict(self._shards))
+        # Insertion order follows the log, so it is the same on all nodes.
+        return in_pieces(dict(self._shards).items(), PIECE_BYTES, PIECE_SHARDS)
 
     def load(self, pieces: Sequence[bytes]) -> None:
         shards = {number: data for piece in pieces for number, data in msgpack.unpackb(piece)}
@@ -130,13 +131,14 @@ def _split(shard: bytes) -> tuple[int, memoryview]:
     return shard[0] & 0x0F if header == 1 else int.from_bytes(shard[1:header], "big"), memoryview(shard)[header:]
 
 
-def _pieces(shards: dict[int, bytes]) -> Iterator[bytes]:
-    piece: list[tuple[int, bytes]] = []
+def in_pieces(rows: Iterable[tuple[Any, ...]], bytes_max: int, rows_max: int) -> Iterator[bytes]:
+    """Serialize rows that end with a shard's bytes, and start a new piece whenever one of the limits is reached."""
+    piece: list[tuple[Any, ...]] = []
     size = 0
-    for number, data in shards.items():  # insertion order follows the log, so it is the same on all nodes
-        piece.append((number, data))
-        size += len(data)
-        if size >= PIECE_BYTES or len(piece) >= PIECE_SHARDS:
+    for row in rows:
+        piece.append(row)
+        size += len(row[-1])
+        if size >= bytes_max or len(piece) >= rows_max:
             yield bytes(msgpack.packb(piece))
             piece, size = [], 0
     if piece:

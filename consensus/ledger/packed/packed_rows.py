@@ -37,6 +37,13 @@ class Chunk(NamedTuple):
     keys: array[int]
     values: array[int]  # a and b of each key, interleaved
 
+    def get(self, key: int) -> Row | None:
+        keys, values = self
+        position = bisect_left(keys, key)
+        if position == len(keys) or keys[position] != key:
+            return None
+        return values[2 * position], values[2 * position + 1]
+
 
 class PackedRows:
     """The table. One thread changes it, and other threads may call `read` and `rows`."""
@@ -60,13 +67,7 @@ class PackedRows:
     def get(self, key: int) -> Row | None:
         """Return the row of a key, or `None`. Only the writing thread may call this; other threads use `read`."""
         chunk_index = bisect_right(self._first_keys, key) - 1
-        if chunk_index < 0:
-            return None
-        keys, values = self._chunks[chunk_index]
-        position = bisect_left(keys, key)
-        if position == len(keys) or keys[position] != key:
-            return None
-        return values[2 * position], values[2 * position + 1]
+        return self._chunks[chunk_index].get(key) if chunk_index >= 0 else None
 
     def get_all(self, keys: Sequence[int]) -> list[Row | None]:
         """Return the row of each key. The keys must be strictly ascending, because each search resumes the last."""
@@ -92,17 +93,8 @@ class PackedRows:
         It copies the list of chunks, which takes microseconds for a million rows.
         """
         chunks = list(self._chunks)
-        found: list[Row | None] = []
-        for key in keys:
-            chunk_index = bisect_right(chunks, key, key=_first_key) - 1
-            row = None
-            if chunk_index >= 0:
-                chunk_keys, values = chunks[chunk_index]
-                position = bisect_left(chunk_keys, key)
-                if position < len(chunk_keys) and chunk_keys[position] == key:
-                    row = values[2 * position], values[2 * position + 1]
-            found.append(row)
-        return found
+        indexes = ((key, bisect_right(chunks, key, key=_first_key) - 1) for key in keys)
+        return [chunks[index].get(key) if index >= 0 else None for key, index in indexes]
 
     def within(self, first: int, stop: int) -> list[int]:
         """Return the stored keys in `range(first, stop)`."""

@@ -26,6 +26,7 @@ import msgpack
 from pyroaring import BitMap
 
 from quorate.consensus.ledger.packed.little_endian import from_bytes, to_bytes
+from quorate.consensus.ledger.packed.packed_map import in_pieces
 
 SHARD_BITS = 26
 SHARD_KEYS = 1 << SHARD_BITS
@@ -144,10 +145,6 @@ class ShardedBitmap:
                     shared[number] = both
         return shared
 
-    def found(self, keys: Sequence[int]) -> set[int]:
-        """Like `common`, but for a non-empty sequence of plain keys. For many keys, this is 10x faster than `in`."""
-        return set(to_list(self.common(from_keys(keys))))
-
     def add(self, keys: Keys) -> None:
         """Add keys, none of which may be in the set yet."""
         for number, part in keys.items():
@@ -168,7 +165,7 @@ class ShardedBitmap:
         """Capture the set for a snapshot, and return an iterator over its serialized pieces, which `load` reads."""
         frozen = dict(self._shards)
         self._unshared = set()
-        return _pieces(frozen)
+        return in_pieces(_serialized(frozen), PIECE_BYTES, PIECE_SHARDS)
 
     def load(self, pieces: Sequence[bytes]) -> None:
         """Replace the contents of the set with a snapshot from `freeze`."""
@@ -199,22 +196,12 @@ def _merged(shard: array[int], part: BitMap) -> array[int]:
     return merged
 
 
-def _pieces(shards: dict[int, Shard]) -> Iterator[bytes]:
-    """Serialize the shards in pieces. Each piece is a msgpack list of `(shard number, is_bitmap, data)`."""
-    piece: list[tuple[int, bool, bytes]] = []
-    size = 0
+def _serialized(shards: dict[int, Shard]) -> Iterator[tuple[int, bool, bytes]]:
+    """Yield each shard's number, whether it is a bitmap, and its bytes."""
     for number in sorted(shards):
         shard = shards[number]
         if isinstance(shard, BitMap):
             shard.run_optimize()  # safe for other threads: it changes only the representation and holds the GIL
-            data = bytes(shard.serialize())
-            piece.append((number, True, data))
+            yield number, True, bytes(shard.serialize())
         else:
-            data = to_bytes(shard)
-            piece.append((number, False, data))
-        size += len(data)
-        if size >= PIECE_BYTES or len(piece) >= PIECE_SHARDS:
-            yield bytes(msgpack.packb(piece))
-            piece, size = [], 0
-    if piece:
-        yield bytes(msgpack.packb(piece))
+            yield number, False, to_bytes(shard)

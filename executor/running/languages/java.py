@@ -57,8 +57,6 @@ def load_jars(jars: Sequence[str], options: Sequence[str] = ()) -> Mapping[str, 
             found[name] = RegisteredHandler(
                 declaration=declaration,
                 function=threads.wrap(java_handler, is_check=False),
-                signature=None,
-                wants_context=True,
                 foreign=ForeignCalls(
                     interrupt=threads.interrupt,
                     check=None if declaration.check is None else threads.wrap(java_handler, is_check=True),

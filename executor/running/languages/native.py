@@ -128,8 +128,6 @@ class Library:
         return RegisteredHandler(
             declaration=declaration,
             function=self._wrap_handler(name),
-            signature=None,
-            wants_context=True,
             foreign=ForeignCalls(interrupt=self._interrupt, check=check),
         )
 

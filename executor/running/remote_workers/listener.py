@@ -22,9 +22,8 @@ from quorate.executor.errors import ExecutorError, HandlerError
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc import workers_pb2_grpc
 from quorate.executor.running.remote_workers.access import Access
-from quorate.executor.running.remote_workers.keepalive import SERVER_KEEPALIVE
+from quorate.executor.running.remote_workers.grpc_options import SERVER_OPTIONS
 from quorate.executor.running.remote_workers.remote_workers import OwnerThreadPortal
-from quorate.executor.running.remote_workers.wire import MESSAGE_BYTES_MAX
 from quorate.executor.running.remote_workers.worker_stream import WorkerStream
 from quorate.executor.running.system.loopback import is_loopback
 
@@ -49,16 +48,7 @@ class WorkerListener:
             )
         self._address, self._credentials = address, credentials
         self._threads = ThreadPoolExecutor(WORKERS_MAX, thread_name_prefix="workers")
-        self._server = grpc.server(
-            self._threads,
-            maximum_concurrent_rpcs=WORKERS_MAX,
-            options=[
-                ("grpc.so_reuseport", 0),
-                ("grpc.max_receive_message_length", MESSAGE_BYTES_MAX),
-                ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
-                *SERVER_KEEPALIVE,
-            ],
-        )
+        self._server = grpc.server(self._threads, maximum_concurrent_rpcs=WORKERS_MAX, options=SERVER_OPTIONS)
         workers_pb2_grpc.add_WorkersServicer_to_server(_Servicer(portal, access), self._server)  # type: ignore[no-untyped-call]
 
     def start(self) -> int:

@@ -172,8 +172,7 @@ class RemoteRunner(Runner):
         for number in self.session.overdue(now):
             self._give_up(number, Status.TIMED_OUT, f"the task ran {GIVE_UP_S:g} s past its timeout")
         if self.session.is_stuck:
-            why = "all of the worker's slots are occupied by tasks that do not stop"
-            self.kill(KillReason(number=None, status=Status.LOST, why=why))
+            self.kill(KillReason(why="all of the worker's slots are occupied by tasks that do not stop"))
         is_grace_over = self.drain_started_at_s is not None and now - self.drain_started_at_s > DISCONNECT_GRACE_S
         if is_grace_over and not self.session.open_numbers:  # the worker has drained, but has not disconnected
             self.kill_as_crash()
@@ -246,6 +245,8 @@ class RemoteRunner(Runner):
                 total = progress.total if progress.HasField("total") else None
                 note = progress.note[:NOTE_CHARS_MAX]
                 self.received.append(["progress", progress.number, progress.done, total, note])
+            case "cost" if message.cost.number in self.session.open_numbers:
+                self.received.append(["cost", message.cost.number, message.cost.cost])
             case "leaving":
                 self.is_leaving = True
 

@@ -41,7 +41,6 @@ class RemoteSession:
     Attributes:
         return_s: How long the worker may stay disconnected.
         received: The serial number of the last result message, by which repeated messages are recognized.
-        unexpected_results: The number of results for tasks that were not open: late, duplicated or never sent.
         given_up: Tasks that the node no longer waits for, and whose end the worker has not reported.
         lease_ends_s: The latest time until which the worker was allowed to run leased tasks.
         is_ending: The node has given up on the worker, and only waits for its leased tasks to stop.
@@ -51,7 +50,6 @@ class RemoteSession:
         self.slots, self.return_s = slots, return_s
         self.state = SessionState.CONNECTED
         self.received = 0
-        self.unexpected_results = 0
         self.given_up: set[int] = set()
         self.lease_ends_s = now
         self.is_ending = False
@@ -147,8 +145,6 @@ class RemoteSession:
             elif number in self.given_up:
                 self.given_up.discard(number)
                 stopped.append(number)
-            else:
-                self.unexpected_results += 1
         return results, stopped
 
     # The connection.

@@ -13,6 +13,7 @@ import hashlib
 import threading
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from quorate.executor.engine.intake import Intake
 from quorate.executor.engine.message_dispatch import MessageDispatch
@@ -33,24 +34,22 @@ from quorate.executor.scheduling.scheduler import Scheduler
 NAMES_SHOWN_MAX = 3
 
 
+@dataclass(eq=False)
 class RemoteWorkers:
     """Keeps a runner for each remote worker, from its first hello until its session ends.
 
     `return_s` is how long a worker may stay disconnected. `admit` raises `HandlerError` to reject a handler.
     """
 
-    def __init__(
-        self,
-        versions: SourceVersions,
-        sources: SourceChanges,
-        scheduler: Scheduler,
-        dispatch: MessageDispatch,
-        supervisor: RunnerSupervisor,
-    ) -> None:
+    _versions: SourceVersions
+    _sources: SourceChanges
+    _scheduler: Scheduler
+    _dispatch: MessageDispatch
+    _supervisor: RunnerSupervisor
+
+    def __post_init__(self) -> None:
         self.return_s = RETURN_S
         self.admit: Callable[[Handler], object] = lambda handler: None
-        self._versions, self._sources = versions, sources
-        self._scheduler, self._dispatch, self._supervisor = scheduler, dispatch, supervisor
         self._runners: dict[str, RemoteRunner] = {}  # by session token, which a reconnecting worker sends in its hello
         self._runner_of: dict[WorkerStream, RemoteRunner] = {}  # until the stream ends
         self._possibly_empty_sources: set[Source] = set()  # sources that have lost a worker and may now be empty

@@ -38,7 +38,6 @@ from quorate.executor.values.task import Level, Outcome, Status, Task
 
 PROTOCOL = 1
 # Enough for several results of the maximum size. Workers split their messages well below this limit.
-MESSAGE_BYTES_MAX = 16 * 1024 * 1024
 HANDLERS_MAX = 1_000
 SLOTS_MAX = 10_000
 TEXT_CHARS_MAX = 2_000  # of an error message
@@ -46,19 +45,10 @@ TRACE_CHARS_MAX = 16_000  # of a traceback or captured output
 CLASSES_MAX = 16  # exception class names per failure
 
 # From wire status to `Status` value. `_WIRE_STATUSES` is the other direction.
-_STATUSES = {
-    pb.TaskEnd.DONE: Status.DONE.value,
-    pb.TaskEnd.FAILED: Status.FAILED.value,
-    pb.TaskEnd.TIMED_OUT: Status.TIMED_OUT.value,
-    pb.TaskEnd.CANCELLED: Status.CANCELLED.value,
-    pb.TaskEnd.DIED: Status.DIED.value,
-    pb.TaskEnd.LOST: Status.LOST.value,
-    pb.TaskEnd.EXPIRED: Status.EXPIRED.value,
-}
-_WIRE_STATUSES = {Status(value): number for number, value in _STATUSES.items()} | {
-    Status.RETURNED: pb.TaskEnd.RETURNED,
-    Status.UNKNOWN_HANDLER: pb.TaskEnd.FAILED,
-}
+# The protocol's statuses have the same names as ours, but it reports an unknown handler as a failure.
+_STATUSES = {getattr(pb.TaskEnd, each.name): each.value for each in Status if each is not Status.UNKNOWN_HANDLER}
+_WIRE_STATUSES = {Status(value): number for number, value in _STATUSES.items()}
+_WIRE_STATUSES[Status.UNKNOWN_HANDLER] = pb.TaskEnd.FAILED
 
 
 # Handlers.
@@ -299,14 +289,8 @@ def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
             returned.append(number)
         else:
             others.append(row)
-    messages: list[Message] = []
-    if done:
-        messages.append(["done", done, samples])
-    if others:
-        messages.append(["ended", others])
-    if returned:
-        messages.append(["recalled", returned])
-    return messages
+    messages: list[Message] = [["done", done, samples], ["ended", others], ["recalled", returned]]
+    return [message for message in messages if message[1]]
 
 
 def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Sequence
+from contextlib import suppress
 
 from quorate.executor.errors import FrameError
 from quorate.executor.running.ipc.frames import FrameReader, Message, encode_frame
@@ -45,19 +46,14 @@ class Channel:
     def receive(self) -> list[Message]:
         """Return the messages that are complete after one read. Reading only once keeps other workers from starving."""
         try:
-            data = receive_bytes(self.socket)
+            if data := receive_bytes(self.socket):
+                return self._reader.feed(data)
         except BlockingIOError:
             return []
-        except OSError:
-            data = b""
-        if not data:
-            self.is_open = False
-            return []
-        try:
-            return self._reader.feed(data)
-        except FrameError:
-            self.is_open = False
-            return []
+        except (OSError, FrameError):
+            pass
+        self.is_open = False
+        return []
 
     def receive_all(self) -> list[Message]:
         """Read the remaining messages of a process that has exited.
@@ -65,14 +61,9 @@ class Channel:
         This does not wait for EOF, because a forked child of that process may hold the socket open.
         """
         messages: list[Message] = []
-        while self.is_open:
-            try:
-                data = receive_bytes(self.socket)
-                if not data:
-                    break
+        with suppress(OSError, FrameError):
+            while self.is_open and (data := receive_bytes(self.socket)):
                 messages += self._reader.feed(data)
-            except (OSError, FrameError):
-                break
         self.is_open = False
         return messages
 

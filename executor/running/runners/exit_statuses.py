@@ -22,14 +22,12 @@ from quorate.executor.values.task import Status
 class KillReason:
     """Why the node killed a runner. `number` is the responsible task, if any, which ends with `status`."""
 
-    number: int | None
-    status: Status
+    number: int | None = None
+    status: Status = Status.LOST
     why: str
 
 
-LEASE_EXPIRED = KillReason(
-    number=None, status=Status.LOST, why="one of its tasks was still running when the lease expired"
-)
+LEASE_EXPIRED = KillReason(why="one of its tasks was still running when the lease expired")
 
 
 def statuses_after_exit(
@@ -40,18 +38,12 @@ def statuses_after_exit(
     Tasks start in ascending order, and `last_started` is the highest number that started. `running` holds the numbers
     that were in the runner's slots when it exited.
     """
-    statuses: list[tuple[int, Status]] = []
-    for number in unanswered:
-        if number in running:
-            if killed is None:
-                status = Status.DIED
-            elif killed.number == number:
-                status = killed.status
-            else:
-                status = Status.LOST
-        elif number <= last_started:
-            status = Status.LOST
-        else:
-            status = Status.RETURNED
-        statuses.append((number, status))
-    return statuses
+
+    def status_of(number: int) -> Status:
+        if number not in running:
+            return Status.LOST if number <= last_started else Status.RETURNED
+        if killed is None:
+            return Status.DIED
+        return killed.status if killed.number == number else Status.LOST
+
+    return [(number, status_of(number)) for number in unanswered]

@@ -15,48 +15,21 @@ import socket
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass
+from typing import Any
 
 from quorate.executor.errors import FrameError
 from quorate.executor.running.ipc.descriptors import receive, send
 
+COMMAND = (sys.executable, "-P", "-m", "quorate.executor.running.worker_process.fork_server")
 CLOSE_S = 3.0  # the fork server gives its children one second to exit
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Forked:
-    """A runner has been forked. The receiver must close `pidfd`, which is -1 if no descriptor was free for it."""
-
-    number: int
-    pid: int
-    pidfd: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class NotForked:
-    """The fork server could not start a runner."""
-
-    number: int
-    why: str
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ExitCode:
-    """A runner has exited. `code` is its exit status, or the negated signal number."""
-
-    number: int
-    code: int
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Oversized:
-    """The fork server is killing a runner because it exceeds the memory limit."""
-
-    number: int
-    used_bytes: int
-
-
-ForkServerEvent = Forked | NotForked | ExitCode | Oversized
+# A message from the fork server, and the descriptors that came with it. The messages are:
+#   ["forked", number, pid]       with the runner's pidfd, which the receiver must close, unless no descriptor was free
+#   ["failed", number, why]       the runner could not be started
+#   ["ended", number, code]       the runner has exited with this status, or with the negated signal number
+#   ["oversized", number, bytes]  the runner is being killed because it exceeds the memory limit
+ForkServerEvent = tuple[Any, list[int]]
 
 
 class ForkServerClient:
@@ -76,14 +49,7 @@ class ForkServerClient:
             if memory_bytes_max:
                 send(self.socket, ["memory", memory_bytes_max])
             self._process = subprocess.Popen(
-                [
-                    sys.executable,
-                    "-P",
-                    "-m",
-                    "quorate.executor.running.worker_process.fork_server",
-                    str(server_end.fileno()),
-                    *([] if original_path is None else [original_path]),
-                ],
+                [*COMMAND, str(server_end.fileno()), *([] if original_path is None else [original_path])],
                 pass_fds=(server_end.fileno(),),
                 stdin=subprocess.DEVNULL,
                 env={**os.environ, "PYTHONPATH": path},
@@ -119,15 +85,7 @@ class ForkServerClient:
                 return events, True
             if received is None:
                 return events, False
-            match received:  # the message, and the descriptors that came with it
-                case ["forked", int(number), int(pid)], [*pidfds]:
-                    events.append(Forked(number=number, pid=pid, pidfd=pidfds[0] if pidfds else -1))
-                case ["failed", int(number), str(why)], []:
-                    events.append(NotForked(number=number, why=why))
-                case ["ended", int(number), int(code)], []:
-                    events.append(ExitCode(number=number, code=code))
-                case ["oversized", int(number), int(used_bytes)], []:
-                    events.append(Oversized(number=number, used_bytes=used_bytes))
+            events.append(received)
 
     def close(self) -> None:
         """Clear the `last_will` command and stop the fork server, which kills any remaining runners."""

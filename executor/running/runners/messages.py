@@ -28,20 +28,7 @@ SampleRow = Sequence[Any]  # task number, followed by the fields of a `Sample`
 _ROW_FIELDS = 8
 _SAMPLE_FIELDS = len(Sample._fields)
 _SAMPLE_TYPES = {int, float, bool}
-_STATUSES = frozenset(
-    status.value
-    for status in (
-        Status.DONE,
-        Status.FAILED,
-        Status.TIMED_OUT,
-        Status.CANCELLED,
-        Status.RETURNED,
-        Status.EXPIRED,
-        Status.UNKNOWN_HANDLER,
-        Status.DIED,  # reported by a remote worker whose own child process died
-        Status.LOST,
-    )
-)
+_STATUSES = frozenset(status.value for status in Status)  # a remote worker also reports deaths of its own processes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,6 +103,14 @@ class Heartbeat:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class TaskCost:
+    """The real cost that a task has reported. It precedes the task's outcome."""
+
+    number: int
+    cost: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class TaskProgress:
     """A progress report from a running task."""
 
@@ -149,6 +144,7 @@ RunnerMessage = (
     | AbandonedStopped
     | TasksRecalled
     | Heartbeat
+    | TaskCost
     | TaskProgress
     | TasksOutput
     | TaskWaits
@@ -185,6 +181,8 @@ def parse_message(message: Message) -> RunnerMessage:
             return TasksRecalled(numbers=numbers)
         case ["progress", int(number), float(done), None | float() as total, str(note)]:
             return TaskProgress(number=number, done=done, total=total, note=note)
+        case ["cost", int(number), int(cost)] if cost >= 0:
+            return TaskCost(number=number, cost=cost)
         case ["waits", int(number), bool(waits)]:
             return TaskWaits(number=number, waits=waits)
         case ["refused", str(why)]:

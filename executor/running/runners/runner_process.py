@@ -17,16 +17,16 @@ import signal
 import socket
 from collections.abc import Iterable, Sequence
 
-from quorate.executor.handlers.source import Source
 from quorate.executor.running.ipc.frames import Message
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import fork_request
 from quorate.executor.running.runners.channel import Channel
 from quorate.executor.running.runners.exit_statuses import LEASE_EXPIRED, KillReason, statuses_after_exit
-from quorate.executor.running.runners.fork_server_client import Forked, ForkServerClient
+from quorate.executor.running.runners.fork_server_client import ForkServerClient
 from quorate.executor.running.runners.runner import Runner
 from quorate.executor.running.system.linux_calls import kill_process, memory_file, pidfd_open
-from quorate.executor.values.task import Form, LogForm, Status, Task
+from quorate.executor.scheduling.pools.instructions import Start
+from quorate.executor.values.task import LogForm, Status, Task
 
 LONG_NICE = 10  # the nice value of a process that runs long tasks
 CONTROL_BYTES_MAX = 262_144  # a process with more unsent control bytes than this is considered stuck
@@ -35,23 +35,13 @@ CONTROL_BYTES_MAX = 262_144  # a process with more unsent control bytes than thi
 class RunnerProcess(Runner):
     """A local worker process. `pid` is 0 until it has been forked. `cause` explains its exit, if that is known."""
 
-    def __init__(
-        self,
-        number: int,
-        form: Form,
-        slots: int,
-        source: Source,
-        log: LogForm | None = None,
-        handler: str = "",
-        cores: int = 1,
-        modules_fd: int | None = None,
-    ) -> None:
-        super().__init__(number, "the worker process 0", source, slots)  # `forked` puts the real pid in the name
-        self.form, self._log, self._handler, self._cores = form, log, handler, cores
+    def __init__(self, start: Start, log: LogForm | None = None, modules_fd: int | None = None) -> None:
+        # `forked` puts the real pid in the name.
+        super().__init__(start.runner, "the worker process 0", start.source, start.slots)
+        self.form, self._log, self._handler, self._cores = start.form, log, start.handler, start.cores
         self._shared_fds = [] if modules_fd is None else [modules_fd]  # the supervisor closes them
         self.pidfd = -1
         self.cause = ""
-        self._child_sockets: list[socket.socket] = []
         self._slots_fd = memory_file("quorate-slots")
         try:
             os.ftruncate(self._slots_fd, TABLE_BYTES)
@@ -69,13 +59,13 @@ class RunnerProcess(Runner):
         request = fork_request(self.number, self.form, self.slots, self.source, self._log, self._handler, self._cores)
         server.ask(request, [*(end.fileno() for end in self._child_sockets), self._slots_fd, *self._shared_fds])
 
-    def forked(self, event: Forked) -> None:
+    def forked(self, pid: int, pidfds: Sequence[int]) -> None:
         """Record the new process. If no pidfd can be opened to detect its exit, kill it and raise `OSError`."""
-        self.pid = event.pid
+        self.pid = pid
         self.name = f"the worker process {self.pid}"
         self._close_child_descriptors()  # frees descriptors for the pidfd
         try:
-            self.pidfd = event.pidfd if event.pidfd >= 0 else pidfd_open(self.pid)
+            self.pidfd = pidfds[0] if pidfds else pidfd_open(self.pid)
         except OSError:
             kill_process(self.pid, self.pidfd)
             raise
@@ -127,9 +117,7 @@ class RunnerProcess(Runner):
     def _control(self, message: Message) -> None:
         self.control.put(message)
         if len(self.control.unsent) > CONTROL_BYTES_MAX:
-            self.kill(
-                KillReason(number=None, status=Status.LOST, why="the worker stopped reading messages from the node")
-            )
+            self.kill(KillReason(why="the worker stopped reading messages from the node"))
 
     def running(self) -> list[tuple[int, float]]:
         """Return the number and start time of each running task."""

@@ -20,7 +20,7 @@ from quorate.executor.errors import FrameError
 from quorate.executor.handlers.source import Source
 from quorate.executor.running.ipc.frames import Message
 from quorate.executor.running.runners.channel import Channel
-from quorate.executor.running.runners.fork_server_client import ExitCode, Forked, ForkServerClient, NotForked, Oversized
+from quorate.executor.running.runners.fork_server_client import ForkServerClient
 from quorate.executor.running.runners.runner import Runner
 from quorate.executor.running.runners.runner_process import RunnerProcess
 from quorate.executor.running.system.linux_calls import memory_file
@@ -92,13 +92,9 @@ class RunnerSupervisor:
 
     def start(self, request: Start, now: float) -> None:
         """Start a worker process. Raises `OSError`, and adds no runner, if descriptors or memory are exhausted."""
-        source, handler = request.source, request.handler
-        modules_fd = self._module_file(source, handler) if handler else None
-        runner = RunnerProcess(
-            request.runner, request.form, request.slots, source, self._log_form, handler, request.cores, modules_fd
-        )
-        runner.hold(self.lease, self._until_s)
-        self.runners[runner.number] = runner
+        modules_fd = self._module_file(request.source, request.handler) if request.handler else None
+        runner = RunnerProcess(request, self._log_form, modules_fd)
+        self.adopt(runner)
         for channel in runner.channels:
             self._selector.register(channel.socket, selectors.EVENT_READ, partial(self._on_channel, runner, channel))
         if self._server is not None:
@@ -207,25 +203,25 @@ class RunnerSupervisor:
         """Apply the fork server's reports to their runners, and schedule a restart if the server has exited."""
         assert self._server is not None
         server_events, is_alive = self._server.receive()
-        for event in server_events:
-            runner = self.runners.get(event.number)
+        for (kind, number, value), pidfds in server_events:
+            runner = self.runners.get(number)
             if not isinstance(runner, RunnerProcess):
                 continue
-            match event:
-                case Forked():
+            match kind:
+                case "forked":
                     try:
-                        runner.forked(event)
+                        runner.forked(value, pidfds)
                     except OSError as error:
                         self._not_forked(runner, str(error), now)
                         continue
                     self._selector.register(runner.pidfd, selectors.EVENT_READ, partial(self._on_exit, runner))
-                case NotForked(why=why):
-                    self._not_forked(runner, why, now)
-                case ExitCode(code=code):
-                    runner.code = code
-                case Oversized(used_bytes=used_bytes):
+                case "failed":
+                    self._not_forked(runner, value, now)
+                case "ended":
+                    runner.code = value
+                case "oversized":
                     runner.cause = (
-                        f"killed for using {math.ceil(used_bytes / MEGABYTE)} MB of memory, "
+                        f"killed for using {math.ceil(value / MEGABYTE)} MB of memory, "
                         f"above the worker memory limit of {self._memory_mb} MB"
                     )
         if not is_alive:

@@ -50,9 +50,6 @@ class Gauges:
             self._memory = max(uses, key=lambda use: use.share)
         return self._memory
 
-    def memory_share(self, runners_bytes: int) -> float:
-        return self.memory(runners_bytes).share
-
     def cpu_pressure(self) -> float:
         """Return the percentage of the last 10 s in which a process waited for a core, or 0.0 if unavailable."""
         try:

@@ -17,6 +17,7 @@ import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
+from functools import partial
 from types import FrameType
 from typing import Any
 
@@ -30,7 +31,7 @@ from quorate.executor.running.worker_process.calls import (
     describe_failure,
     result_bytes,
 )
-from quorate.executor.running.worker_process.lazy_results import in_new_loop
+from quorate.executor.running.worker_process.lazy_results import awaited, in_new_loop
 from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results, failed_call
 from quorate.executor.running.worker_process.task_context import context_of
 from quorate.executor.running.worker_process.wrapped_call import wrapped
@@ -47,9 +48,8 @@ def run_here(task: Task) -> Outcome:
     try:
         call, context = _prepare(task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
-        value = result_bytes(
-            call.handler, call_here(call, _wrapped(call, [task], context), call.timeout_s, args, kwargs)
-        )
+        function = _wrapped(call, [task], context)
+        value = result_bytes(call.handler, call_here(call, function, call.timeout_s, args, kwargs))
     except FAILURES as error:
         return _failed(call, task, error)
     return Outcome(task.seq, task.key, Status.DONE, value)
@@ -63,9 +63,8 @@ async def run_in_loop(task: Task) -> Outcome:
         if not call.is_async:
             return await asyncio.to_thread(run_here, task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
-        value = result_bytes(
-            call.handler, await _await_with_timeout(call, _wrapped(call, [task], context), call.timeout_s, args, kwargs)
-        )
+        function = partial(_wrapped(call, [task], context), *args, **kwargs)
+        value = result_bytes(call.handler, await _await_with_timeout(call, function, call.timeout_s))
     except FAILURES as error:
         return _failed(call, task, error)
     return Outcome(task.seq, task.key, Status.DONE, value)
@@ -90,7 +89,7 @@ async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
     try:
         items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
         function = _wrapped(call, tasks, items[0].context)
-        return _batch_ended(call, tasks, await _await_with_timeout(call, function, call.timeout_s, [items], {}))
+        return _batch_ended(call, tasks, await _await_with_timeout(call, partial(function, items), call.timeout_s))
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 
@@ -141,7 +140,7 @@ def call_here(
 ) -> Any:
     """Call `function`, running a coroutine to completion. Raises `TimeLimitExceeded` after `limit_s`."""
     if call.is_async:
-        return _run_coroutine(_await_with_timeout(call, function, limit_s, args, kwargs))
+        return _run_coroutine(_await_with_timeout(call, partial(function, *args, **kwargs), limit_s))
     with _interrupted_after(limit_s, call):
         return copy_context().run(function, *args, **kwargs)
 
@@ -153,27 +152,18 @@ def _run_coroutine(coroutine: Awaitable[Any]) -> Any:
     Django's `async_to_sync` does that, but it cannot be used in a thread that runs a loop.
     """
 
-    async def run() -> Any:
-        return await coroutine
-
     if "django.db" in sys.modules and asyncio._get_running_loop() is None:
         # Use a copy of the context, because `async_to_sync` writes context variables back to its caller.
-        return copy_context().run(sys.modules["asgiref.sync"].async_to_sync(run))
+        return copy_context().run(sys.modules["asgiref.sync"].async_to_sync(awaited), coroutine)
     return in_new_loop(coroutine)
 
 
-async def _await_with_timeout(
-    call: HandlerCall,
-    function: Callable[..., Any],
-    limit_s: float | None,
-    args: Sequence[Any],
-    kwargs: Mapping[str, Any],
-) -> Any:
+async def _await_with_timeout(call: HandlerCall, function: Callable[[], Any], limit_s: float | None) -> Any:
     """Await the handler and cancel it at its time limit, as a worker does."""
     limit = asyncio.timeout(limit_s)
     try:
         async with limit:
-            return await function(*args, **kwargs)
+            return await function()
     except TimeoutError:
         if limit.expired() and limit_s is not None:
             raise _timeout_error(call, limit_s) from None

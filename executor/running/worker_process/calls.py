@@ -17,7 +17,6 @@ The name refers to one of the following:
 
 from __future__ import annotations
 
-import inspect
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from types import TracebackType
@@ -47,9 +46,9 @@ from quorate.executor.running.worker_process.reporting.meter import TimingSample
 from quorate.executor.running.worker_process.submitted_functions import SubmittedFunctions
 from quorate.executor.running.worker_process.task_context import TaskContext
 from quorate.executor.values.encoding.payload import (
+    NO_ARGUMENTS,
     decode_arguments,
     decode_call,
-    encode_arguments,
     encode_lost,
     encode_value,
 )
@@ -59,7 +58,6 @@ from quorate.executor.values.task import Fault, Status
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
 CACHED_CALLS_MAX = 10_000  # bounds `CallResolver`'s cache, whose keys include text that submitters choose
-NO_ARGUMENTS = encode_arguments((), {})
 CLASSES_MAX = 16  # class names reported per error
 _NO_RETRY = Fault(is_final=True)  # for a call that cannot be made
 # Leading traceback frames from these modules are omitted. asyncio is included because it runs the coroutines.
@@ -112,11 +110,18 @@ class HandlerCall:
         self.retry = registered.declaration.retry
         self.batch = registered.declaration.batch
         self.around = around_hooks()
-        self.is_plain = not (self.is_async or registered.wants_context or self.around or self.timeout_s is not None)
+        self._wants_context = registered.wants_context
+        self.is_plain = not (self.is_async or self._wants_context or self.around or self.timeout_s is not None)
         self.sampler = TimingSampler()
         self.types = ParameterTypes(registered)
-        self._context_index = _context_position(registered)
-        self._is_context_positional_only = _context_is_positional_only(registered)
+        # Where a declared handler takes `context` among its positional arguments.
+        self._context_index: int | None = None
+        self._is_context_positional_only = False  # if so, a keyword of that name is an ordinary argument
+        if registered.is_declared and registered.signature is not None:
+            for index, parameter in enumerate(registered.signature.parameters.values()):
+                if parameter.name == "context" and parameter.kind is not parameter.KEYWORD_ONLY:
+                    self._context_index = index
+                    self._is_context_positional_only = parameter.kind is parameter.POSITIONAL_ONLY
 
     def call_plain(self, encoded: bytes) -> Any:
         """Decode the arguments and call the function. This fast path requires `is_plain`."""
@@ -136,7 +141,7 @@ class HandlerCall:
         `context` is a factory, which is called only if the handler needs a `Context` argument.
         """
         args, kwargs = ([], {}) if encoded == NO_ARGUMENTS else self._decoded(encoded)
-        if self.registered.wants_context:
+        if self._wants_context:
             if not self._has_context(args, kwargs):
                 self._add_context(args, kwargs, context())
             elif self.registered.is_declared:
@@ -190,7 +195,7 @@ class HandlerCall:
             return None
         try:
             args, kwargs = decode_arguments(encoded)
-            if self.registered.wants_context and not self._has_context(args, kwargs):
+            if self._wants_context and not self._has_context(args, kwargs):
                 self._add_context(args, kwargs, None)
             signature.bind(*args, **kwargs)
         except TypeError as mismatch:
@@ -201,23 +206,6 @@ class HandlerCall:
         except PayloadError:
             return None
         return None
-
-
-def _context_position(registered: RegisteredHandler) -> int | None:
-    """Return the position of the `context` parameter, or `None` if it is passed by keyword."""
-    if not registered.is_declared or registered.signature is None:
-        return None
-    for index, parameter in enumerate(registered.signature.parameters.values()):
-        if parameter.name == "context":
-            return None if parameter.kind is parameter.KEYWORD_ONLY else index
-    return None
-
-
-def _context_is_positional_only(registered: RegisteredHandler) -> bool:
-    """Return whether `context` is positional-only, so that a keyword of that name is an ordinary argument."""
-    if not (registered.is_declared and registered.wants_context and registered.signature is not None):
-        return False
-    return registered.signature.parameters["context"].kind is inspect.Parameter.POSITIONAL_ONLY
 
 
 class CallResolver:

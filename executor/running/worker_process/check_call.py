@@ -38,6 +38,4 @@ def check_as_handler(registered: RegisteredHandler) -> RegisteredHandler | None:
         return answer.value, why
 
     function: Callable[..., Any] = run_async if declaration.is_async else run
-    return RegisteredHandler(
-        declaration=declaration, function=function, signature=None, wants_context=True, checked=registered
-    )
+    return RegisteredHandler(declaration=declaration, function=function, checked=registered)

@@ -52,11 +52,13 @@ def running_to_end(function: Callable[..., Any], *, is_async: bool) -> Callable[
     return call_async if is_async else call
 
 
+async def awaited(awaitable: Awaitable[Any]) -> Any:
+    """Wrap any awaitable in a coroutine, for functions that accept only coroutines."""
+    return await awaitable
+
+
 def in_new_loop(awaitable: Awaitable[Any]) -> Any:
     """Run `awaitable` in a new event loop, in another thread if this one already runs a loop."""
-
-    async def run() -> Any:
-        return await awaitable
 
     try:
         asyncio.get_running_loop()
@@ -64,8 +66,8 @@ def in_new_loop(awaitable: Awaitable[Any]) -> Any:
         pass
     else:
         with ThreadPoolExecutor(1, thread_name_prefix="quorate-coroutine") as pool:
-            return pool.submit(copy_context().run, asyncio.run, run()).result()
-    return asyncio.run(run())
+            return pool.submit(copy_context().run, asyncio.run, awaited(awaitable)).result()
+    return asyncio.run(awaited(awaitable))
 
 
 def unfinished_work(value: object) -> str | None:
@@ -92,9 +94,9 @@ def _finish(value: Any) -> Any:
 
 async def _finish_async(value: Any) -> Any:
     while inspect.isawaitable(value) or isinstance(value, Future):
-        awaited = value
+        previous = value
         value = await (asyncio.wrap_future(value) if isinstance(value, Future) else value)
-        if value is awaited:  # the models of some ORMs are awaitable and return themselves
+        if value is previous:  # the models of some ORMs are awaitable and return themselves
             break
     if isinstance(value, AsyncGenerator):
         items: list[Any] = []

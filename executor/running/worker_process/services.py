@@ -10,7 +10,7 @@ import math
 import socket
 import sys
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextvars import Context, copy_context
 from dataclasses import dataclass, field
 from typing import Any
@@ -24,6 +24,7 @@ from quorate.executor.running.worker_process.lease_watch import LeaseWatch
 from quorate.executor.running.worker_process.reporting.output import Output
 from quorate.executor.running.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.running.worker_process.side_thread import SideThread
+from quorate.executor.running.worker_process.task_context import TaskContext
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
 from quorate.executor.running.worker_process.task_threads import CURRENT_TASK, TaskThreads
 
@@ -92,6 +93,12 @@ class WorkerServices:
             call = self.resolver.find(handler, kind)
             self.slot_table.starts[row] = time.monotonic()
         return call
+
+    def task_context(
+        self, number: int, task: list[Any], call: HandlerCall, is_cancelled: Callable[[], bool]
+    ) -> TaskContext:
+        """Return the context of one run, connected to this worker's progress and cost reports."""
+        return TaskContext(number, task, call.retry, self.side_thread, self.results.costs, is_cancelled)
 
     def admit(self, row: int, lease: int, expires_ms: int) -> None:
         """Raise `TaskExpired` or `LeaseNotHeld` if the task must not start. Call this just before its handler."""

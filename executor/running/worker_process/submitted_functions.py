@@ -67,7 +67,6 @@ class SubmittedFunctions:
             ),
             function=target,
             signature=signature,
-            wants_context=signature is not None and "context" in signature.parameters,
             is_declared=False,
             converts_all=declared is not None and declared.converts_all,
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -36,35 +37,28 @@ def context_of(task: Task, retry: Retry | None, **callbacks: Any) -> Context:
     )
 
 
+@dataclass(slots=True, eq=False)
 class TaskContext:
     """Holds what is needed to build a task's `Context`, which `make` does.
 
     A handler in another language, such as Java or C, is called with this object instead of a `Context`.
 
     Args:
-        number: The number by which the node identifies this run.
+        _number: The number by which the node identifies this run.
         fields: The `Task` as a list.
-        retry: The handler's retry policy.
-        side_thread: Sends the task's progress reports, and knows of a shutdown.
+        _retry: The handler's retry policy.
+        _side_thread: Sends the task's progress reports, and knows of a shutdown.
+        _costs: Receives the task's corrected cost under its number.
         is_cancelled: Returns whether the task has been interrupted.
     """
 
-    __slots__ = ("_context", "_number", "_retry", "_side_thread", "fields", "is_cancelled")
-
-    def __init__(
-        self,
-        number: int,
-        fields: list[Any],
-        retry: Retry | None,
-        side_thread: SideThread,
-        is_cancelled: Callable[[], bool],
-    ) -> None:
-        self._number = number
-        self.fields = fields
-        self._retry = retry
-        self._side_thread = side_thread
-        self.is_cancelled = is_cancelled
-        self._context: Context | None = None
+    _number: int
+    fields: list[Any]
+    _retry: Retry | None
+    _side_thread: SideThread
+    _costs: dict[int, int]
+    is_cancelled: Callable[[], bool]
+    _context: Context | None = None
 
     def make(self) -> Context:
         """Return the context, which is created on the first call."""
@@ -73,6 +67,7 @@ class TaskContext:
                 Task._make(self.fields),
                 self._retry,
                 report=partial(self._side_thread.reports.add, self._number),
+                report_cost=partial(self._costs.__setitem__, self._number),
                 is_cancelled=self.is_cancelled,
                 is_stopping=partial(self._side_thread.stopping.__contains__, self._number),
             )

@@ -57,20 +57,6 @@ class Capacity:
     changes, so use it for one round of decisions, on one thread. Do not construct it yourself.
     """
 
-    __slots__ = (
-        "_added_loads",
-        "_batched_tasks",
-        "_find_profile",
-        "_has_failing_pools",
-        "_pending_shared_long",
-        "_pools",
-        "_profiles",
-        "_snapshot",
-        "_tokens_used",
-        "_total_room",
-        "_uncounted",
-    )
-
     def __init__(
         self,
         snapshot: Snapshot,
@@ -164,6 +150,21 @@ class Capacity:
         """
         profile = self._profile(handler, kind)
         return not self._snapshot.is_accepting or (not profile.blocker and self._slot_room(profile, None) <= 0)
+
+    def is_stocked(self, handler: str, kind: str = "") -> bool:
+        """Return whether more than half of the short tasks that may wait behind the running ones are there.
+
+        A caller can then put off its next offer until another task has ended, without leaving a slot idle.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        profile, room = self._profile(handler, kind), self.room(handler, kind)
+        if (load := _task_load(profile)) == SLOT:
+            return False
+        admitted = room + self._current_load(profile.handler_kind) // load
+        return 2 * room < admitted * (1 - load / SLOT)  # the share `load / SLOT` of the admitted tasks is running
 
     def slot_class(self, handler: str, kind: str = "") -> Hashable:
         """Return a value that is equal for tasks that may use exactly the same slots. It subdivides `group`.

@@ -99,12 +99,6 @@ class Pressure:
         if self.closed_long_slots == before:
             return []
         self._changed_s = now
-        change = (
-            "remove one slot for long tasks" if self.closed_long_slots > before else "restore one slot for long tasks"
-        )
-        return [
-            (
-                change,
-                f"CPU pressure is {cpu_pressure:.0f}%, and the p99 lag of the executor thread is {lag_s * 1000:.0f} ms",
-            )
-        ]
+        verb = "remove" if self.closed_long_slots > before else "restore"
+        why = f"CPU pressure is {cpu_pressure:.0f}%, and the p99 lag of the executor thread is {lag_s * 1000:.0f} ms"
+        return [(f"{verb} one slot for long tasks", why)]

@@ -258,7 +258,3 @@ class Statistics:
             if allowed_above < 0.0:
                 return EDGES_S[number]
         return 0.0
-
-    def share_above(self, edge_s: float) -> float:
-        """Return the fraction of finished runs that took longer than `edge_s`, which must be a bucket edge."""
-        return sum(self._histogram[bucket(edge_s) + 1 :]) / max(self._weight, self._gain)

@@ -70,8 +70,8 @@ class HandlerQueue:
         gather_gap_s: A batch that is not full starts when no task has arrived for this long, even before its wait time.
         is_gathering: Its tasks are waiting for their batch to fill. `gather` updates this flag.
         gathered_bytes: The size of a batch handler's queued arguments, while they are fewer than a full batch.
-        skips_gathering: The next batch starts without gathering. `Backlog.trim` sets this when it removes surplus tasks
-            from the queue, so that the wait does not start over.
+        skips_gathering: The next batch starts without gathering. `SchedulerBacklog.trim` sets this when it removes
+            surplus tasks from the queue, so that the wait does not start over.
     """
 
     handler: str

@@ -152,9 +152,6 @@ class LaneQueue:
             if self._served_s[handler] <= self._clock_s:
                 del self._active[handler], self._served_s[handler]
 
-    def served_s(self) -> dict[str, float]:
-        return dict(self._served_s)
-
     def _grown(self, queue: HandlerQueue, queued_before: int) -> None:
         """Update the lane's counters after tasks were added to a queue."""
         count = queue.queued - queued_before

@@ -16,13 +16,13 @@ long task ends.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, InitVar, dataclass, field
 
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.scheduling.capacity.pressure import Pressure
 from quorate.executor.scheduling.capacity.reserve import Arrivals
 from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
-from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad, RunnerState
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState, SlotBatch
 from quorate.executor.values.task import Form, Lane
 
 # A pool may have one spare slot per core. Spare slots are mostly idle, so even a small machine allows this many.
@@ -47,6 +47,7 @@ class OutsideBacklog:
     work_s: float = 0.0
 
 
+@dataclass(eq=False, repr=False)
 class Pool:
     """A pool of runners. `busy`, `running_long` and `running_unknown` count occupied slots, not tasks.
 
@@ -75,32 +76,26 @@ class Pool:
         surplus_since_s: Since when the pool has had more runners than it needs, or `None`.
     """
 
-    def __init__(
-        self,
-        form: Form,
-        *,
-        slots_per_runner: int,
-        cores: int,
-        source: Source = PLAIN,
-        is_warm: bool = True,
-        pressure: Pressure | None = None,
-    ) -> None:
-        self.form = form
-        self.source = source
+    form: Form
+    _: KW_ONLY
+    slots_per_runner: int
+    cores: InitVar[int]
+    source: Source = PLAIN
+    is_warm: bool = True
+    pressure: Pressure = field(default_factory=Pressure)
+
+    def __post_init__(self, cores: int) -> None:
         self.handler = ""
         self.is_separate = False
-        self.slots_per_runner = slots_per_runner
         self.processes = self.processes_min = 1
-        self.slots = slots_per_runner
+        self.slots = self.slots_per_runner
         self.reserve = 1
         self.spares_max = max(SPARES_MIN, cores)
-        self._pressure = pressure or Pressure()
-        self.is_warm = is_warm
         # A source has one pool per form. Only the pool of its default form is wanted from the start, and only if it is
         # warm or the source has modules or files to load (`parts`).
-        is_default_form = form is (source.form or Form.PROCESS)
-        self.is_wanted = is_default_form and (is_warm or bool(source.parts))
-        self.is_used = is_default_form and is_warm
+        is_default_form = self.form is (self.source.form or Form.PROCESS)
+        self.is_wanted = is_default_form and (self.is_warm or bool(self.source.parts))
+        self.is_used = is_default_form and self.is_warm
         self.is_leaving = False
         self.long_limit_pools: list[Pool] = [self]
         self.runners: dict[int, RunnerLoad] = {}
@@ -142,7 +137,7 @@ class Pool:
     @property
     def spares(self) -> int:
         """The current number of spare slots: one for each long task in the reserve, up to `spares_max`."""
-        if self._pressure.is_short_of_memory:
+        if self.pressure.is_short_of_memory:
             return 0
         long_in_reserve = max(0, self.running_long - (self.slots - self.reserve))
         return min(long_in_reserve, self.spares_max)
@@ -150,7 +145,7 @@ class Pool:
     @property
     def may_add_processes(self) -> bool:
         """Whether there is enough memory for more processes."""
-        return self._pressure.base_bytes < MEMORY_SHARE_TO_GROW * self._pressure.memory.limit_bytes
+        return self.pressure.base_bytes < MEMORY_SHARE_TO_GROW * self.pressure.memory.limit_bytes
 
     @property
     def free(self) -> int:
@@ -161,7 +156,7 @@ class Pool:
     def long_slots(self) -> int:
         """The maximum number of long tasks that may run concurrently."""
         # While the machine is short of CPU, `Pressure` closes some slots to long tasks.
-        closed_long_slots = self._pressure.closed_long_slots if self.shares_cores else 0
+        closed_long_slots = self.pressure.closed_long_slots if self.shares_cores else 0
         return max(1, self.slots - self.reserve - closed_long_slots)
 
     def may_start_long(self) -> bool:
@@ -219,28 +214,28 @@ class Pool:
                     best = runner
         return best
 
-    def occupy(self, runner: RunnerLoad, batch: Batch) -> None:
+    def occupy(self, runner: RunnerLoad, batch: SlotBatch) -> None:
         """Record a batch that is sent to a runner. One that queues behind others occupies no further slot."""
         if len(runner.batches) < runner.slots:
             self.busy += 1
         runner.add(batch)
         self._count(batch, 1)
 
-    def vacate(self, runner: RunnerLoad, batch: Batch) -> None:
+    def vacate(self, runner: RunnerLoad, batch: SlotBatch) -> None:
         """Remove a batch that has ended. Its slot stays busy if another batch is queued for it."""
         if len(runner.batches) <= runner.slots:
             self.busy -= 1
         runner.remove(batch)
         self._count(batch, -1)
 
-    def mark_long(self, batch: Batch) -> None:
+    def mark_long(self, batch: SlotBatch) -> None:
         """Reclassify a running batch as long."""
         self._count(batch, -1)
         batch.is_unknown = False
         batch.is_long = True
         self._count(batch, 1)
 
-    def lend(self, batch: Batch, *, waits: bool) -> bool:
+    def lend(self, batch: SlotBatch, *, waits: bool) -> bool:
         """Lend out a task's slot while it `waits` for other tasks, or else reclaim it. Return True on a change."""
         if batch.is_lent == waits or (waits and self.lent >= LENT_MAX):
             return False
@@ -249,7 +244,7 @@ class Pool:
         self._count(batch, 1)
         return True
 
-    def _count(self, batch: Batch, change: int) -> None:
+    def _count(self, batch: SlotBatch, change: int) -> None:
         """Add a batch to the counters of lent, long and unknown slots (`change` 1), or remove it (-1)."""
         if batch.is_lent:
             self.lent += change
@@ -275,15 +270,6 @@ class Pool:
             if queue.queued:
                 return True
         return False
-
-    def check_invariants(self) -> None:
-        """Assert that the counters match the runners' batches. Used by tests."""
-        batches = [batch for runner in self.runners.values() for batch in runner.batches]
-        assert self.busy == sum(runner.busy for runner in self.runners.values()), "busy"
-        working = [batch for batch in batches if not batch.is_lent]
-        assert self.lent == len(batches) - len(working), "lent"
-        assert self.running_long == sum(batch.is_long for batch in working), "running_long"
-        assert self.running_unknown == sum(batch.is_unknown for batch in working), "running_unknown"
 
 
 PoolKey = tuple[Source, Form | str | tuple[str]]  # a handler's own pool has `(name,)` in place of the form

@@ -9,8 +9,8 @@ A batch usually has one task. It can have several in two cases:
 - The batch is *brief*: its tasks are so fast that together they take a few milliseconds.
 - Its handler is a batch handler, which takes many tasks in one call.
 
-Each batch also records its *load*, the capacity that its unfinished tasks take up, from which `Backlog` keeps totals.
-Load is an integer, and `SLOT` is the load of one full slot.
+Each batch also records its *load*, the capacity that its unfinished tasks take up, from which `SchedulerBacklog` keeps
+totals. Load is an integer, and `SLOT` is the load of one full slot.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class RunnerState(StrEnum):
 
 
 @dataclass(slots=True, eq=False)
-class Batch:
+class SlotBatch:
     """Tasks of one queue that were sent together, numbered from `first`.
 
     The scheduler classes a handler's tasks as short or long by their measured run time. Only tasks that are known to be
@@ -127,10 +127,10 @@ class RunnerLoad:
     started_s: float
     state: RunnerState = RunnerState.STARTING
     is_reniced: bool = False  # its CPU priority has been lowered for long tasks, which cannot be undone
-    batches: list[Batch] = field(default_factory=list)
+    batches: list[SlotBatch] = field(default_factory=list)
     first_numbers: list[int] = field(default_factory=list)  # each batch's first task number, for binary search
     slow_batches: int = 0
-    last_ended: Batch | None = None
+    last_ended: SlotBatch | None = None
     rss_bytes: int = 0
     rss_start_bytes: int = 0
     grown_since_s: float | None = None
@@ -149,19 +149,19 @@ class RunnerLoad:
         """The number of slots in use."""
         return min(len(self.batches), self.slots)
 
-    def add(self, batch: Batch) -> None:
+    def add(self, batch: SlotBatch) -> None:
         self.batches.append(batch)
         self.first_numbers.append(batch.first)
         if not batch.is_brief:
             self.slow_batches += 1
 
-    def remove(self, batch: Batch) -> None:
+    def remove(self, batch: SlotBatch) -> None:
         index = self.batches.index(batch)
         del self.batches[index], self.first_numbers[index]
         if not batch.is_brief:
             self.slow_batches -= 1
 
-    def mark_slow(self, batch: Batch) -> None:
+    def mark_slow(self, batch: SlotBatch) -> None:
         """Mark a batch as no longer brief, so that nothing more is sent behind it."""
         if batch.is_brief:
             batch.is_brief = False
@@ -174,7 +174,7 @@ class RunnerLoad:
                 if task is not None:
                     yield number, task
 
-    def find(self, number: int) -> Batch | None:
+    def find(self, number: int) -> SlotBatch | None:
         """Return the batch that contains this task number, or `None` if there is no such unfinished task."""
         index = bisect_right(self.first_numbers, number) - 1
         if index < 0:
@@ -183,14 +183,14 @@ class RunnerLoad:
         offset = number - batch.first
         return batch if offset < len(batch.tasks) and batch.tasks[offset] is not None else None
 
-    def mark_ended(self, numbers: Sequence[int]) -> list[tuple[Batch | None, list[Task | None], bool]]:
+    def mark_ended(self, numbers: Sequence[int]) -> list[tuple[SlotBatch | None, list[Task | None], bool]]:
         """Mark the tasks with these numbers as ended, and return them in groups, in the order of `numbers`.
 
         Each group is `(batch, tasks, is_batch_over)`. A batch that is over stays listed until `remove` is called. An
         unknown number yields `(None, [None], False)`. Threads finish in any order, so a batch may appear in several
         groups.
         """
-        groups: list[tuple[Batch | None, list[Task | None], bool]] = []
+        groups: list[tuple[SlotBatch | None, list[Task | None], bool]] = []
         index, count = 0, len(numbers)
         while index < count:
             number = numbers[index]

@@ -264,16 +264,15 @@ class Sizing:
         pool, share = self._pool, self._cpu_use
         self._full_since_s = _since(self._full_since_s, share >= CPU_USE_HIGH, now)
         self._low_since_s = _since(self._low_since_s, share < CPU_USE_LOW and pool.processes > pool.processes_min, now)
-        before, why = pool.processes, ""
+        before = pool.processes
         if self._full_since_s is not None and now - self._full_since_s >= CPU_USE_SUSTAINED_S and before < self._cores:
             pool.processes += 1
-            why = f"each process used {share:.0%} of a core for {CPU_USE_SUSTAINED_S:.0f} s"
         elif self._low_since_s is not None and now - self._low_since_s >= CPU_USE_SUSTAINED_S:
             pool.processes -= 1
-            why = f"each process used {share:.0%} of a core for {CPU_USE_SUSTAINED_S:.0f} s"
         if pool.processes == before:
             return []
         self._full_since_s = self._low_since_s = None
+        why = f"each process used {share:.0%} of a core for {CPU_USE_SUSTAINED_S:.0f} s"
         return [(f"processes {before} -> {pool.processes}", why)]
 
 

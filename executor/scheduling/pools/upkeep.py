@@ -7,7 +7,7 @@ first. A source of remote workers has only one pool, and a handler can have a po
 
 Tasks wait for a slot in their handler's queue.
 
-The scheduler reports events to `Upkeep`, and calls `tick` periodically. In response, `Upkeep`:
+The scheduler reports events to `PoolUpkeep`, and calls `tick` periodically. In response, `PoolUpkeep`:
 
 - Updates each pool's reserve.
 - Applies the operator's limits.
@@ -22,6 +22,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Source
@@ -50,39 +51,34 @@ JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
 
 
-class Upkeep:
+@dataclass(eq=False)
+class PoolUpkeep:
     """Owns the pools, one per source and form.
 
     Args:
-        labels: Classes each handler's tasks as short or long and CPU-bound or I/O-bound, and chooses their form.
-        handlers: The loaded handlers, by name.
-        log: Receives each decision and its reason.
-        out: Receives the instructions.
-        next_runner: Returns the number for a new runner.
-        workers: How many long tasks may run concurrently in processes, unless `Limits.workers` overrides it.
-        cores: The number of CPU cores.
+        _labels: Classes each handler's tasks as short or long and CPU-bound or I/O-bound, and chooses their form.
+        _handlers: The loaded handlers, by name.
+        _log: Receives each decision and its reason.
+        _out: Receives the instructions.
+        _next_runner: Returns the number for a new runner.
+        _workers: How many long tasks may run concurrently in processes, unless `Limits.workers` overrides it.
+        _cores: The number of CPU cores.
     """
 
-    def __init__(
-        self,
-        labels: Labels,
-        handlers: Mapping[str, Handler],
-        log: DecisionLog,
-        out: list[Instruction],
-        next_runner: Callable[[], int],
-        *,
-        workers: int,
-        cores: int,
-    ) -> None:
+    _labels: Labels
+    _handlers: Mapping[str, Handler]
+    _log: DecisionLog
+    _out: list[Instruction]
+    _next_runner: Callable[[], int]
+    _workers: int
+    _cores: int
+
+    def __post_init__(self) -> None:
         self.pools: Pools = {}
         self.pressure = Pressure()
         self.replacements = Replacements()
-        self._labels = labels
-        self._handlers = handlers
-        self._log, self._out = log, out
-        self._workers, self._cores = workers, cores
         self._limits = Limits()
-        self._staffing = Staffing(next_runner, log, out)
+        self._staffing = Staffing(self._next_runner, self._log, self._out)
         self._sizings: dict[Pool, Sizing] = {}  # for the pools of I/O-bound tasks
         self._process_pools: list[Pool] = []  # the `Form.PROCESS` pools, which share one limit on long tasks
         self._own_pools: list[Pool] = []  # of single handlers, including those that are draining

@@ -27,7 +27,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.executor.errors import PayloadError, ValueLost
-from quorate.executor.values.encoding.plain_values import equal_value, nearest_value, require_plain
+from quorate.executor.values.encoding.plain_values import equal_value, is_plain, nearest_value, require_plain
 from quorate.executor.values.encoding.time_zones import (
     MARKER,
     decode_zones,
@@ -145,11 +145,7 @@ def encode_value(value: object) -> bytes:
     """
     if type(value) is Encoded:
         return _check_size(value, "value")
-    try:
-        require_plain(value, "value")
-    except PayloadError:
-        pass
-    else:
+    if is_plain(value):
         return _encode(value, "value")
     plain = nearest_value(value)
     require_plain(plain, "value")
@@ -222,11 +218,7 @@ def encode_call(args: Sequence[object], kwargs: Mapping[str, object], use_of: Ca
     """Like `encode_arguments`. `use_of` returns what the handler does with the argument at a position or name."""
     # Most calls contain only supported types, and are encoded as they are. Others are converted below.
     call = [list(args), dict(kwargs)]
-    try:
-        require_plain(call, "arguments")
-    except PayloadError:
-        pass
-    else:
+    if is_plain(call):
         return _encode(call, "arguments")
     typed: dict[int | str, tuple[object, object]] = {}
 
@@ -305,13 +297,13 @@ class CallShape(NamedTuple):
     names: tuple[str, ...]
 
 
-_NO_ARGUMENTS = encode_arguments((), {})
+NO_ARGUMENTS = encode_arguments((), {})
 _EMPTY_SHAPE = CallShape(0, ())
 
 
 def call_shape(arguments: bytes) -> CallShape | None:
     """Return the shape of encoded arguments, or `None` unless they are exactly one msgpack `[array, {str: value}]`."""
-    if arguments == _NO_ARGUMENTS:
+    if arguments == NO_ARGUMENTS:
         return _EMPTY_SHAPE
     arguments, _prefix = split_zones(arguments)
     if len(arguments) > READ_WHOLE_BYTES:

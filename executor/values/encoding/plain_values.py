@@ -37,6 +37,11 @@ DEPTH_MAX = 100
 _TOO_DEEP = f"nested deeper than {DEPTH_MAX} (or it contains itself); flatten it"
 
 
+def is_plain(value: object) -> bool:
+    """Return whether `value` can be encoded as it is."""
+    return _first_problem(value, 0) is None
+
+
 def require_plain(value: object, path: str) -> None:
     """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
     if (problem := _first_problem(value, 0)) is not None:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from quorate.cluster.chaos.checking.queries import BROKER_DEATH_S, REPLICATION_S
 from quorate.cluster.chaos.load.bank import OPENING_CENTS, read_bank, sqlite_address
 from tests import cpu_shares
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
@@ -17,7 +18,7 @@ from tests.integration.checks.postgres_server import PostgresServer
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(600), pytest.mark.slow]
 
 WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
-SEED = 35045  # isolates the leader during a membership change, then kills a quorum
+SEED = 117406  # isolates the leader during a membership change, then kills a quorum
 OWN = '''
 from quorate import handler
 
@@ -74,16 +75,29 @@ def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None
     assert {path.name for path in kept.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
 
 
+def keys_that_must_be_transferred(kept: Path) -> set[int]:
+    """With `--acks 1`, the broker loses the tasks that it acknowledged just before it died."""
+    [failover] = json.loads((kept / "run.json").read_text())["faults"]
+    submits = map(json.loads, (kept / "submits.jsonl").read_text().splitlines())
+    return {
+        submit["key"]
+        for submit in submits
+        if submit["work"] == "exactly-once"
+        and not -REPLICATION_S <= submit["accepted_s"] - failover["began_s"] <= BROKER_DEATH_S
+    }
+
+
 def test_accounts_in_postgresql_balance_when_one_of_three_brokers_fails_over(
     kafka_parts: None,
     postgres_server: PostgresServer,  # noqa: F811
     tmp_path: Path,
 ) -> None:
     database = f"postgresql://quorate@/postgres?host={postgres_server.folder}"
-    options = "--brokers", "3", "--seed", "61", "--database", database, "--keep", str(tmp_path / "story")
+    options = "--brokers", "3", "--seed", "664", "--database", database, "--keep", str(tmp_path / "story")
     ended = run_chaos(tmp_path, *options)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert "fail over a broker" in json.loads(ended.stdout)["faults"]
     balances, transfers = read_bank(sqlite_address(tmp_path / "story" / "accounts.sqlite"))
-    assert len(transfers) >= json.loads(ended.stdout)["submits"]["exactly-once"]
+    assert transfers
+    assert keys_that_must_be_transferred(tmp_path / "story") <= {transfer.key for transfer in transfers}
     assert sum(balances.values()) == len(balances) * OPENING_CENTS

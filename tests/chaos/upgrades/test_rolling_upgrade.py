@@ -1,25 +1,19 @@
-"""A rolling upgrade from each release under load, with a rollback: no submit fails, and each task runs once."""
+"""An upgrade from each release, rolling and with a rollback since 0.3: no submit fails, and each task runs once."""
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from datetime import datetime
 from pathlib import Path
-from zoneinfo import ZoneInfo
 
 import pytest
 
-from quorate import Client, QuorateError, Refused, Unavailable
-from quorate.cluster.kafka.access.access_check import connect
+from quorate import Client, Refused, Unavailable
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
-from quorate.cluster.values.log.topics import tasks_topic
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
@@ -52,10 +46,6 @@ def eventually(is_true: Callable[[], object], nodes: Sequence[VersionedNode]) ->
 
 def await_ready(client: Client, nodes: Sequence[VersionedNode]) -> None:
     eventually(lambda: {view.name for view in client.nodes() if view.ready} == {node.name for node in nodes}, nodes)
-
-
-def waits_for(client: Client) -> set[str]:
-    return {peer for view in client.nodes() for peer in view.upgrade_waits_for}
 
 
 @contextmanager
@@ -165,93 +155,31 @@ def test_old_and_new_nodes_share_the_work_and_a_node_can_roll_back(
 
 
 @pytest.mark.parametrize("release", ["0.1", "0.2"])
-def test_node_by_node_with_a_rollback_before_the_switch(
+def test_a_stopped_cluster_is_upgraded_with_its_backlog_and_then_refuses_old_nodes(
     release: str, members: list[VersionedNode], kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     effects = tmp_path / "effects"
     effects.mkdir()
+    calls = [(str(effects),)] * 50
     first, second, last = members
     for member in members:
         member.start(release)
     with Client(",".join(member.api for member in members), timeout_s=WITHIN_S) as client:
         await_ready(client, members)
+        client.pause("handler:exactly_once")
+        backlog = client.submit_many("exactly_once", calls).keys
+        eventually(lambda: has_had_records(kafka, [topic_prefix + PARKED_SUFFIX], timeout_s=WITHIN_S), members)
+        for member in members:
+            member.stop()
+        first.start()
+        second.start()
+        await_ready(client, [first, second])
+        client.resume("handler:exactly_once")
+        assert_each_runs_once(client, [*backlog, *client.submit_many("at_least_once", calls).keys], effects)
+        assert client.finish_upgrade() == []
 
-        def has_records(topic: str) -> bool:
-            return has_had_records(kafka, [topic], timeout_s=WITHIN_S)
-
-        with steady_submits(client, effects) as keys:
-            for member, version in [(first, "today"), (second, "today"), (second, release), (second, "today")]:
-                member.stop()
-                member.start(version)
-                await_ready(client, members)
-            eventually(lambda: waits_for(client) == {last.listen}, members)
-            client.wait(keys[-3:], WITHIN_S)  # the last old node runs them
-
-            # Leave a backlog in the parked topic, and then, with no old node left to run it, in the lane topics.
-            client.pause("handler:exactly_once")
-            eventually(lambda: has_records(topic_prefix + PARKED_SUFFIX), members)
-            last.stop()
-            backlog = client.submit_many("at_least_once", [(str(effects),)] * 100).keys
-            assert waits_for(client) == {last.listen}
-            assert not has_records(tasks_topic(topic_prefix))
-
-            last.start()
-            await_ready(client, members)
-            client.wait(backlog, WITHIN_S)
-            eventually(lambda: waits_for(client) == set(), members)  # each node applies the switch separately
-            client.resume("handler:exactly_once")
-            eventually(lambda: has_records(tasks_topic(topic_prefix)), members)
-        assert_each_runs_once(client, [*keys, *backlog], effects)
-
-    listen, api = free_addresses(2)
-    options = ["--join", "--peers", first.listen, "--kafka", kafka, "--prefix", topic_prefix]
-    latecomer = VersionedNode(tmp_path / "latecomer", tmp_path / "released", listen, api, options)
-    latecomer.start(release)
+    last.start(release)
     try:
-        eventually(lambda: all(f"upgrade {listen}" in node.log() for node in (first, latecomer)), [first, latecomer])
+        eventually(lambda: all(f"upgrade {last.listen}" in node.log() for node in (first, last)), members)
     finally:
-        latecomer.kill()
-
-
-ZONED_HANDLER = """
-from zoneinfo import ZoneInfo
-from quorate import handler
-
-@handler
-def in_berlin(moment):
-    return moment.astimezone(ZoneInfo("Europe/Berlin"))
-"""
-OLD_CLIENT = (
-    "import sys, quorate; assert quorate.__file__.startswith(sys.argv[1]); client = quorate.Client(sys.argv[2])\n"
-    "print(*{client.result(int(key), 30).isoformat() for key in sys.argv[3:]})"
-)
-
-
-def test_a_node_of_0_2_is_given_nothing_that_it_cannot_read(kafka: str, topic_prefix: str, tmp_path: Path) -> None:
-    released = unpack_release("0.2", tmp_path / "released")
-    handlers = tmp_path / "handlers"
-    handlers.mkdir()
-    (handlers / "zoned.py").write_text(ZONED_HANDLER)
-    addresses = free_addresses(4)
-    options = ["--peers", ",".join(addresses[:2]), "--kafka", kafka, "--prefix", topic_prefix, "--handlers", "zoned"]
-    old, new = (
-        VersionedNode(tmp_path / f"n{n}", released, addresses[n], addresses[2 + n], options, handlers) for n in range(2)
-    )
-    parked = topic_prefix + PARKED_SUFFIX
-    moment = datetime(2026, 7, 1, 9, tzinfo=ZoneInfo("Europe/London"))
-    try:
-        old.start("0.2")
-        eventually(lambda: parked in connect(kafka, WITHIN_S)[1].topics, [old])  # else the cluster would count as new
-        new.start()
-        with Client(f"{new.api},{old.api}", timeout_s=WITHIN_S) as client, Client(new.api) as of_new:
-            await_ready(client, [old, new])
-            with pytest.raises(QuorateError, match=r"0\.3"):
-                of_new.set_limit("rate:in_berlin", 60_000)
-            group = client.submit_many("in_berlin", [(moment,)] * 200)
-            group.wait(WITHIN_S)
-            assert [node.name for node in client.nodes() if node.counters["done"]] == [old.name]
-        arguments = [sys.executable, "-c", OLD_CLIENT, str(released), old.api, *map(str, group.keys)]
-        assert subprocess.check_output(arguments, cwd=released, text=True) == "2026-07-01T10:00:00+02:00\n"
-    finally:
-        old.kill()
-        new.kill()
+        last.kill()

@@ -186,7 +186,10 @@ def test_a_task_that_exhausts_its_attempts_is_dead_with_its_last_error(client: C
     assert "in contract_fails\n" in str(raised.value)
     assert raised.value.was(ConnectionError)
     assert raised.value.was("OSError")
-    assert handle.status().state is TaskState.DEAD
+    status = handle.status()
+    assert status.state is TaskState.DEAD
+    assert status.error == "3 attempts failed; last error: ConnectionError: no, not at attempt 3"
+    assert "in contract_fails\n" in status.traceback
 
 
 def test_an_unserializable_result_raises_result_gone_but_the_task_is_done(client: Client) -> None:
@@ -390,6 +393,66 @@ def test_retrying_a_dead_exactly_once_task_asks_its_check_first(
     (settled,) = [one for page in client.settle_dead("retry", DeadFilter(keys=(handle.key,))) for one in page.tasks]
     assert client.result(settled.new_key, WITHIN_S) is None
     assert noted(tmp_path) == notes
+
+
+def test_a_dead_task_is_retried_once_with_corrected_arguments(client: Client, tmp_path: Path) -> None:
+    handle = client.options(tenant="corrected").submit("contract_mended", "nowhere")
+    handle.wait(WITHIN_S)
+    (tmp_path / "mended").touch()
+    with pytest.raises(Refused, match="cannot be called with these arguments"):
+        client.retry_dead(handle.key, {"directory": str(tmp_path)})
+    new_key = client.retry_dead(handle.key, {"folder": str(tmp_path)})
+    assert client.result(new_key, WITHIN_S) == "well"
+    with pytest.raises(Refused, match="already retried or discarded"):
+        client.retry_dead(handle.key, [str(tmp_path)])
+    with pytest.raises(Refused, match="not in the dead-letter queue"):
+        client.retry_dead(new_key, [])
+
+
+def test_a_corrected_exactly_once_task_asks_its_check_first(client: Client, tmp_path: Path) -> None:
+    handle = client.submit("contract_pays_once", str(tmp_path), True)
+    handle.wait(WITHIN_S)
+    client.wait([client.retry_dead(handle.key, [str(tmp_path), False])], WITHIN_S)
+    assert noted(tmp_path) == ["paid"]
+
+
+def test_a_task_is_described_and_found_by_its_tenant_in_every_state(world: World, client: Client) -> None:
+    def tenant_of(key: int) -> str | None:
+        description = client.status(key, describe=True).description
+        return description and description.tenant
+
+    ann = client.options(tenant="ann", kind="big")
+    with world.nothing_begins("contract_nothing"):
+        done = ann.submit("contract_nothing")
+        until(world, lambda: tenant_of(done.key) == "ann")
+        until(world, lambda: next(client.unfinished(tenant="ann")).tasks)
+        (waiting,) = next(client.unfinished(tenant="ann")).tasks
+        assert waiting.description == client.explain(done.key).description
+        assert waiting.description.options == {"kind": "big", "tenant": "ann"}
+    delayed = client.options(tenant="ann", delay_s=3600).submit("contract_nothing")
+    dead, other = ann.submit("contract_fails"), client.options(tenant="bob").submit("contract_fails")
+    client.wait([done.key, dead.key, other.key], WITHIN_S)
+    until(world, lambda: [tenant_of(one.key) for one in (done, delayed, dead)] == ["ann"] * 3)
+    assert client.status(dead.key).description is None
+    (listed,) = [one for page in client.dead(DeadFilter(tenant="ann")) for one in page.tasks]
+    assert listed.description == client.explain(dead.key).description
+    assert (listed.key, listed.description.failed_attempts) == (dead.key, 3)
+    until(
+        world, lambda: {run.key for run in next(client.history(TaskFilter(tenant="ann"))).runs} == {done.key, dead.key}
+    )
+    assert client.cancel([delayed.key])[0]
+
+
+def test_a_task_is_found_by_its_idempotency_key(client: Client) -> None:
+    handle = client.submit("contract_nothing", unique="found")
+    assert (client.find_unique("found"), client.find_unique("other"), client.find_unique("x" * 5000)) == (
+        handle.key,
+        0,
+        0,
+    )
+    short = client.submit("contract_nothing", unique="short", unique_for_s=0)
+    short.wait(WITHIN_S)
+    assert client.find_unique("short") == 0
 
 
 def test_a_datetime_keeps_its_time_zone_as_an_argument_and_as_a_result(client: Client) -> None:

@@ -12,6 +12,8 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.limits.operator_rules import NO_RULES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.errors import Unavailable
 from quorate.consensus import KeyService
@@ -30,19 +32,15 @@ def test_submits_without_a_quorum_fail_as_unavailable_within_the_timeout(
     keys = KeyService(listen, others, tmp_path / "ledger")
     keys.start()
     try:
+        known = KnownHandlers(
+            {"add": Handler(name="add")}, lambda: EMPTY_DIRECTORY, lambda: NO_RULES, tuple, Guarantee.AT_LEAST_ONCE
+        )
         submits = Submits(
-            topic_prefix,
+            Routes(topic_prefix, known, lane_for=lambda handler, kind: "cpu-short", max_backlog_s=lambda: 1e9),
             keys,
             producer,
             producer,
             producer,
-            handlers={"add": Handler(name="add")},
-            guarantee=Guarantee.AT_LEAST_ONCE,
-            lane_for=lambda handler, kind: "cpu-short",
-            max_backlog_s=lambda: 1e9,
-            directory=lambda: EMPTY_DIRECTORY,
-            rules=lambda: NO_RULES,
-            writes_task_log=lambda: True,
         )
         # When tasks arrive with keys that other nodes reserved, or without keys
         tasks = [replace(new_task("add", [1]), key=key) for key in range(1, 101)]

@@ -18,7 +18,7 @@ from quorate.cluster.rpc import channel
 from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.executor.rpc import RemoteWorker, remote_worker
-from quorate.executor.running.remote_workers.keepalive import PING_EVERY_MS
+from quorate.executor.running.remote_workers.grpc_options import PING_EVERY_MS
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]
@@ -73,16 +73,16 @@ class FinishedTasks:
         return [TaskStatus(key=key, state=TaskState.DONE) for key in keys]
 
 
-def speed_up(monkeypatch: pytest.MonkeyPatch, module: Any, names: tuple[str, ...]) -> None:
+def speed_up(monkeypatch: pytest.MonkeyPatch, module: Any, constant: str, names: tuple[str, ...]) -> None:
     """Shorten the named durations among a module's gRPC options, so that the tests need not wait for minutes."""
-    options = [(name, value // FASTER if name in names else value) for name, value in module.OPTIONS]
-    monkeypatch.setattr(module, "OPTIONS", options)
+    options = [(name, value // FASTER if name in names else value) for name, value in getattr(module, constant)]
+    monkeypatch.setattr(module, constant, options)
 
 
 @pytest.fixture
 def nat(monkeypatch: pytest.MonkeyPatch) -> Iterator[Nat]:
     """A proxy in front of a real API server."""
-    speed_up(monkeypatch, api_server, INTERVALS)
+    speed_up(monkeypatch, api_server, "SERVER_OPTIONS", INTERVALS)
     (address,) = free_addresses(1)
     server = api_server.ApiServer(FinishedTasks(), address)  # type: ignore[arg-type]
     server.start()
@@ -94,7 +94,7 @@ def nat(monkeypatch: pytest.MonkeyPatch) -> Iterator[Nat]:
 
 
 def test_clients_replace_a_dropped_connection(nat: Nat, monkeypatch: pytest.MonkeyPatch) -> None:
-    speed_up(monkeypatch, channel, INTERVALS + TIMEOUTS)
+    speed_up(monkeypatch, channel, "OPTIONS", INTERVALS + TIMEOUTS)
 
     async def ask_twice() -> TaskStatus:
         async with AsyncClient(nat.address) as client:
@@ -112,7 +112,7 @@ def test_clients_replace_a_dropped_connection(nat: Nat, monkeypatch: pytest.Monk
 def test_the_server_permits_the_pings_of_an_idle_client_and_a_forked_child_does_not_disturb_them(
     nat: Nat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    speed_up(monkeypatch, channel, INTERVALS)
+    speed_up(monkeypatch, channel, "OPTIONS", INTERVALS)
     program = FORKING_PROGRAM.format(options=channel.OPTIONS, idle_s=IDLE_S)
     done = subprocess.run([sys.executable, "-c", program, nat.address], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
@@ -127,7 +127,7 @@ def test_a_slow_handshake_succeeds(nat: Nat) -> None:
 
 
 def test_a_remote_worker_replaces_a_dropped_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    speed_up(monkeypatch, remote_worker, INTERVALS + TIMEOUTS)
+    speed_up(monkeypatch, remote_worker, "CLIENT_OPTIONS", INTERVALS + TIMEOUTS)
     harness = ExecutorHarness(())
     try:
         with (

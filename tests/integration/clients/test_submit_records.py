@@ -1,4 +1,4 @@
-"""What a submit writes: records with a header after the switch to the task topic, and the format of 0.2 before it."""
+"""What a submit writes: records with a header that names their queue."""
 
 from __future__ import annotations
 
@@ -12,6 +12,8 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.envelope import TENANT, Envelope, decode_envelope, tenant_of
@@ -38,18 +40,14 @@ def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KeyService]:
     service.stop()
 
 
-def submits(keys: KeyService, *, is_switched: bool, is_limited: bool = False) -> Submits:
+def submits(keys: KeyService) -> Submits:
+    known = KnownHandlers(
+        {"mail": Handler(name="mail")}, lambda: EMPTY_DIRECTORY, OperatorRules, tuple, Guarantee.AT_LEAST_ONCE
+    )
     return Submits(
-        "t",
+        Routes("t", known, lane_for=lambda handler, kind: "io-long", max_backlog_s=lambda: 1e9),
         keys,
         *[None] * 3,  # type: ignore[arg-type]  # preparing a record needs no producer
-        handlers={"mail": Handler(name="mail")},
-        guarantee=Guarantee.AT_LEAST_ONCE,
-        lane_for=lambda handler, kind: "io-long",
-        max_backlog_s=lambda: 1e9,
-        directory=lambda: EMPTY_DIRECTORY,
-        rules=lambda: OperatorRules(tenants={"mail": 1} if is_limited else {}),
-        writes_task_log=lambda: is_switched,
     )
 
 
@@ -59,28 +57,21 @@ def accepted(prepared: tuple[str, bytes] | Submitted) -> tuple[str, bytes]:
 
 
 def test_the_header_names_the_queue_and_only_a_delayed_task_has_the_tenant_in_its_envelope(keys: KeyService) -> None:
-    topic, record = accepted(submits(keys, is_switched=True).prepare(replace(TASK, expires_s=60.0)))
+    topic, record = accepted(submits(keys).prepare(replace(TASK, expires_s=60.0)))
     queue, envelope = decode_logged(topic, record)
     assert (topic, queue) == ("t.tasks", QueueId("mail", "bulk", "high", "io-long", DIGEST, expires=True))
     assert TENANT not in decode_envelope(envelope).options
-    _, record = accepted(submits(keys, is_switched=True).prepare(replace(TASK, delay_s=60.0)))
+    _, record = accepted(submits(keys).prepare(replace(TASK, delay_s=60.0)))
     assert tenant_of(decode_envelope(decode_delayed(record).value).options) == DIGEST
 
 
-@pytest.mark.parametrize("is_limited", [False, True])
-def test_before_the_switch_a_bare_envelope_goes_to_the_lane_topic(keys: KeyService, is_limited: bool) -> None:
-    topic, record = accepted(submits(keys, is_switched=False, is_limited=is_limited).prepare(TASK))
-    assert (topic, tenant_of(decode_envelope(record).options)) == ("t.io-long.high", DIGEST if is_limited else "")
-
-
-@pytest.mark.parametrize("is_switched", [False, True])
-def test_the_retry_of_a_dead_task_keeps_its_tenant_and_priority(keys: KeyService, is_switched: bool) -> None:
+def test_the_retry_of_a_dead_task_keeps_its_tenant_and_priority(keys: KeyService) -> None:
     dead = Envelope(handler="mail", kind="", arguments=TASK.arguments, submitted_ms=1, options={TENANT: DIGEST})
-    queue, _ = decode_logged(*accepted(submits(keys, is_switched=is_switched).prepare_retry(dead, "low")))
+    queue, _ = decode_logged(*accepted(submits(keys).prepare_retry(dead, "low")))
     assert queue == QueueId("mail", "", "low", "io-long", DIGEST)
 
 
 def test_a_kind_that_would_not_fit_in_a_header_is_refused(keys: KeyService) -> None:
-    refusal = submits(keys, is_switched=True).prepare(replace(TASK, kind="k" * 100_000))
+    refusal = submits(keys).prepare(replace(TASK, kind="k" * 100_000))
     assert isinstance(refusal, Submitted)
     assert "a kind of 100000 characters" in (refusal.error or "")

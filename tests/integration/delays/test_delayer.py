@@ -9,6 +9,7 @@ import re
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from types import SimpleNamespace
 
 import pytest
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
@@ -83,18 +84,13 @@ class DelayerHarness:
 
     def start(self, *, is_clean: bool = False) -> Delayer:
         """Start a delayer that owns every partition. A handler's name is also its lane."""
-        one = Delayer(
-            self.kafka,
-            self.prefix,
-            self.producer,
-            self.keys,
-            self.inbox,
-            name="test",
-            lane_for=lambda handler, kind: handler,
-            flushes=FlushBarrier(None),
+        context = SimpleNamespace(
+            settings=SimpleNamespace(kafka_access=self.kafka, prefix=self.prefix, name="test"),
+            ledger=self.keys,
+            labels=SimpleNamespace(lane_for=lambda handler, kind: handler),
             failed=self.failures.put,
-            wall_s=self.clock,
         )
+        one = Delayer(context, self.producer, self.inbox, flushes=FlushBarrier(None), wall_s=self.clock)
         one.start()
         self._ended.callback(one.stop)
         one.assign(grants(is_clean=is_clean))

@@ -8,7 +8,9 @@ import pytest
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.limits.operator_rules import NO_RULES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
-from quorate.cluster.node.schedules.scheduler import Scheduler
+from quorate.cluster.node.schedules.scheduler import ScheduleRunner
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.executor import Guarantee, Handler
 from tests.integration.delays.test_paused_schedule import harness  # noqa: F401
@@ -24,19 +26,15 @@ def test_held_firings_are_logged_once(harness, caplog):  # noqa: F811
     with ExitStack() as stops:
         producer = TaskProducer("127.0.0.1:1", acks="all", name="test")
         stops.callback(producer.stop, 0.5)
+        known = KnownHandlers(
+            {"h": Handler(name="h")}, lambda: EMPTY_DIRECTORY, lambda: NO_RULES, tuple, Guarantee.AT_LEAST_ONCE
+        )
         submits = Submits(
-            "t",
+            Routes("t", known, lane_for=lambda handler, kind: "cpu-short", max_backlog_s=lambda: 1e9),
             keys,
             *[producer] * 3,
-            handlers={"h": Handler(name="h")},
-            guarantee=Guarantee.AT_LEAST_ONCE,
-            lane_for=lambda handler, kind: "cpu-short",
-            max_backlog_s=lambda: 1e9,
-            directory=lambda: EMPTY_DIRECTORY,
-            rules=lambda: NO_RULES,
-            writes_task_log=lambda: True,
         )
-        scheduler = Scheduler(
+        scheduler = ScheduleRunner(
             keys.leader(), harness.table, threading.Event(), keys, submits, producer, failed=failures.append
         )
         scheduler.start()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -44,11 +45,15 @@ class Member:
         self.table, version = PartitionsTable(), VersionTable()
         tables = [version, self.table]
         self.keys = KeyService(address, peers, folder, tables=tables, lease_s=LEASE_S, on_failure=failures.append)
-        self.keeper = PartitionKeeper(
-            address, self.keys, self.table, version, self.reader, is_new_cluster=True, failed=failures.append
-        )
+        context = SimpleNamespace(settings=SimpleNamespace(listen=address), ledger=self.keys, failed=failures.append)
+        self.keeper = PartitionKeeper(context, self.table, version, self.reader, is_new_cluster=True)
         self.keys.start()
         self.keeper.start()
+
+    @property
+    def numbers(self) -> list[int]:
+        """The partitions that this member owns, including those that it is handing over."""
+        return sorted(self.keeper._assigned)
 
     def stop(self) -> None:
         self.keeper.stop()
@@ -82,12 +87,12 @@ def members(tmp_path: Path) -> Iterator[list[Member]]:
 def test_numbers_are_handed_over_when_a_node_is_drained_demoted_or_stopped(members: list[Member]) -> None:
     leader, second, third = members
     until(lambda: not any(each.keeper.trouble for each in members))
-    assert sorted(each.keeper.numbers[0] for each in members) == [0, 1, 2]
+    assert sorted(each.numbers[0] for each in members) == [0, 1, 2]
     # When a node is drained, it keeps its numbers until its reader has finished
     third.reader.releases = False
     third.keeper.set_drained(True)
     until(lambda: all(grant.is_leaving for grant in third.reader.grants.values()))
-    assert (len(third.keeper.numbers), third.keeper.has_drained) == (2, False)
+    assert (len(third.numbers), third.keeper.has_drained) == (2, False)
     third.reader.releases = True
     await_shares([leader, second])
     until(lambda: third.keeper.has_drained)
@@ -96,7 +101,7 @@ def test_numbers_are_handed_over_when_a_node_is_drained_demoted_or_stopped(membe
     # When a node loses its vote
     leader.keys.remove_member(third.address)
     await_shares([leader, second])
-    until(lambda: third.keeper.numbers == [])
+    until(lambda: third.numbers == [])
     # When a node stops
     kept = dict(leader.reader.grants)
     assert second.keeper.leave(WITHIN_S)
@@ -116,6 +121,6 @@ def test_a_new_leader_takes_over_from_a_dead_one_and_a_lone_node_is_cut_off(memb
     # When the quorum is lost
     second.stop()
     until(lambda: third.keeper.is_cut_off)
-    assert len(third.keeper.numbers) == 3
+    assert len(third.numbers) == 3
     assert not third.keeper.leave(LEASE_S)
-    until(lambda: third.keeper.numbers == [])
+    until(lambda: third.numbers == [])

@@ -18,6 +18,7 @@ from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.dependencies.verdict import DEAD_VALUE
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.topics import dead_topic, tasks_topic
@@ -188,6 +189,17 @@ def test_an_interrupted_retry_resumes_with_the_same_key(harness: ClusterHarness,
     assert harness.runs(first) == 1
     assert harness.stored([first, second]) == [1, 0]
     assert harness.dead() == []
+
+
+def test_a_correction_is_refused_once_another_retry_has_its_key(harness: ClusterHarness, tmp_path: Path) -> None:
+    [key] = harness.kill_tasks(tmp_path / "pump", 1)
+    with ledger_member(harness.client, tmp_path) as member:
+        [earlier] = member.reserve(1)
+        member.bind(f"{DEAD_VALUE}{key}", earlier, FAR_MS)
+    with pytest.raises(Refused, match=f"has reserved the key {earlier}"):
+        harness.client.retry_dead(key, [str(harness.effects), str(tmp_path)])
+    assert harness.stored([earlier]) == [0]
+    assert [one.key for one in harness.settle("discard", DeadFilter())] == [key]
 
 
 def test_a_dead_retry_names_its_original_task(harness: ClusterHarness, tmp_path: Path) -> None:

@@ -6,22 +6,24 @@ import queue
 import threading
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from types import SimpleNamespace
 
 import pytest
 
 from quorate.cluster.kafka.queries.lag import TopicEnds
-from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.results.result_chunks import ResultChunks
 from quorate.cluster.node.results.result_index import Found, Span
 from quorate.cluster.node.results.saved_index import FILE_NAME
+from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.tasks import NONE_RESULT, NodeTasks
-from quorate.cluster.node.task_status.waiters import Waiters
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_dead, encode_settlement
 from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.consensus import KeyService
+from tests.deleted_records import delete_below
 from tests.integration.guarantees.test_results import WITHIN_S, Reader
 from tests.waiting import until
 
@@ -54,7 +56,7 @@ def store(producer, prefix, keys):
 def test_a_wait_ends_once_with_its_last_mark_its_timeout_or_the_node(ledger):
     first, second, never = ledger.reserve(3, timeout_s=WITHIN_S)
     ended, is_closing = queue.SimpleQueue(), threading.Event()
-    waiters = Waiters(ledger.executed, is_closing, ended.put)
+    waiters = FinishWaits(ledger.executed, is_closing, ended.put)
     ledger.on_change = waiters.ledger_changed
     for keys in ([first, second], [second], [never]):
         waiters.add(keys, 3600.0, partial(ended.put, keys))
@@ -90,7 +92,8 @@ def test_a_task_that_finishes_during_a_status_call_is_not_said_to_have_returned_
         cleanup.callback(results.stop)
         until(lambda: results.has_read_all(5.0), "the reader has caught up")
         ledger.outcome = finish_just_before
-        tasks = NodeTasks("a", ledger, None, results, None, None, waiters=None, loss=lambda: None)
+        context = SimpleNamespace(settings=SimpleNamespace(name="a"), ledger=ledger)
+        tasks = NodeTasks(context, None, results, None, None, waiters=None, loss=lambda: None)
         _, status = tasks.status([none, late], with_result=True, timeout_s=WITHIN_S)
     assert status.state.value == "done"
     assert status.result != NONE_RESULT

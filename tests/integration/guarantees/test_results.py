@@ -7,6 +7,7 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import grpc
 import pytest
@@ -14,7 +15,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # t
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.lag import TopicEnds
-from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, set_retention
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
@@ -26,6 +27,7 @@ from quorate.cluster.server.api_server import THREADS
 from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
+from tests.deleted_records import delete_below
 from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
@@ -199,16 +201,9 @@ class Reader:
 
     def __init__(self, kafka, prefix, producer, data_dir, first_unissued_key, ttl_s=1.0, **options):
         self.errors: list[BaseException] = []
+        settings = SimpleNamespace(kafka_access=kafka, prefix=prefix, result_ttl_s=ttl_s, data_dir=data_dir)
         self.results = ResultReader(
-            kafka,
-            results_topic(prefix),
-            dead_topic(prefix),
-            producer,
-            ttl_s=ttl_s,
-            data_dir=data_dir,
-            first_unissued_key=lambda _: first_unissued_key,
-            failed=self.errors.append,
-            **options,
+            settings, producer, first_unissued_key=lambda _: first_unissued_key, failed=self.errors.append, **options
         )
         self.results.start()
 

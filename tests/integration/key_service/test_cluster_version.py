@@ -15,7 +15,6 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.all_tables import new_tables
 from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.topics.upgrade import Upgrade
-from quorate.cluster.values.errors import Refused
 from quorate.consensus import InvalidArgument, KeyService, StoredLedger
 from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX, QUEUED_BYTES_MAX, TICK_BYTES, MessageQueue
 from tests.chaos.upgrades.versioned_node import unpack_release
@@ -32,6 +31,9 @@ assert "released" in quorate.__file__
 logging.basicConfig()
 keys = KeyService(listen, peers.split(","), folder, joining=joining == "True")
 keys.start()
+if joining != "True":
+    keys.wait_ready(60)
+    print(listen, "is ready", file=sys.stderr, flush=True)
 sys.stdin.read()
 keys.stop()
 """
@@ -40,6 +42,7 @@ keys.stop()
 @dataclass
 class Member:
     keys: KeyService
+    table: VersionTable
     upgrade: Upgrade
     messages: queue.SimpleQueue[tuple[str, bytes]]
 
@@ -53,7 +56,7 @@ class Group:
         self.old: dict[str, subprocess.Popen[bytes]] = {}
         self.failures: list[BaseException] = []
 
-    def start(self, address: str, *, may_have_old_nodes: bool = True) -> Member:
+    def start(self, address: str) -> Member:
         table, founders = VersionTable(), self.addresses[:3]
         keys = KeyService(
             address,
@@ -64,7 +67,7 @@ class Group:
             tables=[table],
             on_failure=self.failures.append,
         )
-        member = Member(keys, Upgrade(keys, table, may_have_old_nodes, self.failures.append), queue.SimpleQueue())
+        member = Member(keys, table, Upgrade(keys, table, self.failures.append), queue.SimpleQueue())
         keys.on_message = lambda peer, data: member.messages.put((peer, data))
         self.new[address] = member
         keys.start()
@@ -81,6 +84,9 @@ class Group:
                 [sys.executable, "-c", OLD_NODE, *arguments], cwd=released, stdin=subprocess.PIPE, stderr=log
             )
 
+    def old_is_ready(self, address: str) -> bool:
+        return f"{address} is ready" in self.old_log()
+
     def old_log(self) -> str:
         return (self.folder / "old.log").read_text()
 
@@ -94,7 +100,7 @@ class Group:
             assert process.returncode == 0, self.old_log()
 
     def await_switch(self) -> None:
-        until(lambda: all(member.upgrade.is_switched for member in self.new.values()))
+        until(lambda: all(member.table.is_switched for member in self.new.values()))
 
 
 @pytest.fixture
@@ -106,15 +112,15 @@ def group(tmp_path: Path) -> Iterator[Group]:
     assert made.failures == []
 
 
-def test_a_cluster_without_old_topics_does_not_wait_for_an_absent_node_and_keeps_its_version(group: Group) -> None:
+def test_the_switch_does_not_wait_for_an_absent_node_and_keeps_its_version(group: Group) -> None:
     a, b, c, _ = group.addresses
-    group.start_old(c)  # the first election needs every founder
-    members = [group.start(address, may_have_old_nodes=False) for address in (a, b)]
-    for member in members:
-        member.keys.wait_ready(WITHIN_S)
-    until(lambda: members[0].upgrade.waits_for() == (c,))
-    group.stop(c)
-    assert all(member.upgrade.writes_task_log() for member in members)
+    for address in (a, b, c):  # the first election needs every founder
+        group.start_old(address)
+    until(lambda: all(group.old_is_ready(address) for address in (a, b, c)))
+    for address in (a, b, c):
+        group.stop(address)
+    for address in (a, b):
+        group.start(address)
     group.await_switch()
 
     for address in (a, b):
@@ -126,80 +132,28 @@ def test_a_cluster_without_old_topics_does_not_wait_for_an_absent_node_and_keeps
 
     restarted, _ = group.start(a), group.start(b)
     restarted.keys.wait_ready(WITHIN_S)
-    assert restarted.upgrade.is_switched
+    assert restarted.table.is_switched
     assert restarted.keys.share([]) == [], "the absent founder does not have to report its version"
 
 
-def test_the_switch_waits_for_every_node_and_until_then_a_node_can_go_back(group: Group) -> None:
-    a, b, c, non_voting = group.addresses
-    group.start_old(non_voting)
-    first, _ = group.start(a), group.start(b)
-    group.start_old(c)
-    until(lambda: non_voting in first.keys.nodes())
-    group.stop(c)
-    assert first.upgrade.waits_for() == tuple(sorted([c, non_voting]))
-
-    third = group.start(c)
-    until(lambda: first.upgrade.waits_for() == (non_voting,))
-    third.keys.wait_ready(WITHIN_S)
-    until(lambda: any((group.folder / c).glob("snapshot-0*")))
-    session = third.keys.session
-    group.stop(c)
-    group.start_old(c)
-    until(lambda: any(one.node == c and one.open and one.number != session for one in first.keys.sessions()))
-    first.keys.send(c, b"an old node would log this as refused")
-    assert not first.upgrade.writes_task_log()
-
-    for address in (c, non_voting):
-        group.stop(address)
-        group.start(address)
+def test_an_old_node_is_refused_by_name_until_it_is_upgraded(group: Group, caplog: pytest.LogCaptureFixture) -> None:
+    *founders, old = group.addresses
+    first, _, _ = (group.start(address) for address in founders)
     group.await_switch()
-    assert first.upgrade.writes_task_log()
-    assert "message_refused" not in group.old_log()
+    group.start_old(old)
+    until(lambda: f"upgrade {old}" in caplog.text and f"upgrade {old}" in group.old_log())
+    assert old not in first.keys.linked()
 
-
-def test_after_a_forced_switch_an_old_node_is_refused_by_name_until_it_is_upgraded(
-    group: Group, caplog: pytest.LogCaptureFixture
-) -> None:
-    a, b, c, _ = group.addresses
-    first, _ = group.start(a), group.start(b)
-    group.start_old(c)
-    until(lambda: any(one.node == c for one in first.keys.sessions()))
-    if first.keys.leader() == c:
-        with pytest.raises(Refused, match="has not been upgraded"):
-            first.upgrade.force(who="test", timeout_s=WITHIN_S)
-        group.stop(c)
-        until(lambda: first.keys.leader() in (a, b))
-        group.start_old(c)
-        until(lambda: c in first.keys.linked())
-
-    assert first.upgrade.force(who="test", timeout_s=WITHIN_S) == [c]
-    group.await_switch()
-    until(lambda: f"upgrade {c}" in caplog.text and f"upgrade {c}" in group.old_log())
-    assert c not in first.keys.linked()
-
-    group.stop(c)
-    upgraded = group.start(c)
-    upgraded.keys.wait_ready(WITHIN_S)
+    group.stop(old)
+    group.start(old).keys.wait_ready(WITHIN_S)
     until(lambda: len({member.keys.statistics().state_hash for member in group.new.values()}) == 1)
-
-
-def test_the_switch_cannot_be_forced_without_a_quorum_of_upgraded_voters(group: Group) -> None:
-    a, b, c, _ = group.addresses
-    group.start_old(b)
-    group.start_old(c)
-    only = group.start(a)
-    only.keys.wait_ready(WITHIN_S)
-    with pytest.raises(Refused, match="would have no quorum"):
-        only.upgrade.force(who="test", timeout_s=WITHIN_S)
-    assert not only.upgrade.is_switched
 
 
 def test_messages_arrive_in_order_and_a_flood_is_dropped_without_harming_the_group(
     group: Group, caplog: pytest.LogCaptureFixture
 ) -> None:
     a, b, c, non_voting = group.addresses
-    first, second, _, third = (group.start(address, may_have_old_nodes=False) for address in group.addresses)
+    first, second, _, third = (group.start(address) for address in group.addresses)
     until(lambda: first.keys.linked() == {b, c, non_voting} and a in second.keys.linked() & third.keys.linked())
     group.await_switch()
     sent = [b"%d" % number for number in range(500)]

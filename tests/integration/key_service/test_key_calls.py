@@ -205,7 +205,7 @@ def test_share_and_unbind_wait_for_members_that_have_just_started(tmp_path: Path
         members[0].start()
         shared = members[0].share_future([ShareRow("crm", total=5, hold=2, wanted=2)], timeout_s=60)
         unbound = members[0].unbind_future("order:42", timeout_s=60)
-        with pytest.raises(NoQuorum, match=f"{addresses[1]}.* not report"):
+        with pytest.raises(NoQuorum, match="nothing was changed"):
             members[0].share_future([], timeout_s=0.05).result(60)
         for member in members[1:]:
             member.start()

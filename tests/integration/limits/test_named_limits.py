@@ -79,6 +79,18 @@ def test_a_cost_that_makes_no_sense_is_refused(cluster: LocalCluster, client: Cl
     assert "has no effect" in command(cluster, "limit", "set", "limit:daily/acme", "5")
 
 
+@pytest.mark.parametrize("name", ["ask_model", "ask_model_in_loop"])
+def test_a_handler_corrects_its_cost_whether_or_not_the_estimate_was_spent(client: Client, name: str) -> None:
+    def used() -> int:
+        return next(each.used for each in client.limits().named if each.subject == "limit:tokens")
+
+    before = used()
+    for real, wait_s in ((3, 0.0), (40, 0.0), (5, 3.6)):  # a rate is spent three seconds after the start
+        client.options(cost=20).submit(name, real, wait_s).result(WITHIN_S)
+        before += real
+        until(lambda: used() == before, f"{real} units are charged", WITHIN_S)  # noqa: B023
+
+
 def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: LocalCluster, client: Client) -> None:
     client.set_limit("limit:calls/big", 5)
     await_limit(apis(cluster), "limit:calls/big", 5)
@@ -88,6 +100,10 @@ def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: Lo
     await_reason(client, "call", 5, "named-limit", "limit:calls")
     until(lambda: len(done(client, list(tenants))) == 13, "the tasks that fit are done", WITHIN_S)
     assert Counter(tenants[key] for key in done(client, list(tenants))) == {"big": 5, "a": 2, "": 6}
+    until(lambda: "big: 5 of 5" in command(cluster, "limit", "list"), "each tenant's use is listed", WITHIN_S)
+    for tenant, used in (("a", 2), ("idle", 0)):
+        [listed] = [one.tenants for one in client.limits(tenant=tenant).named if one.tenants]
+        assert [(use.tenant, use.used, use.value) for use in listed] == [(tenant, used, 2)]
     client.set_limit("limit:calls", 6)
     client.clear_limit("limit:calls/big")
     client.wait(list(tenants), WITHIN_S)

@@ -142,7 +142,7 @@ def test_proxy_forwards_data_both_ways_and_forwards_a_close(world: World) -> Non
 def test_a_one_way_cut_holds_data_until_it_is_healed(world: World) -> None:
     near, far = world.connect(world.a, world.b)
 
-    world.proxy.set_rule(world.a, world.b, Rule(cut=True))
+    world.proxy.set_rules({(world.a, world.b): Rule(cut=True)})
     near.sendall(b"lost?")
     far.sendall(b"answer")
 
@@ -155,7 +155,7 @@ def test_a_one_way_cut_holds_data_until_it_is_healed(world: World) -> None:
 def test_a_rule_applies_by_sender_and_not_by_dialer(world: World) -> None:
     near, far = world.connect(world.b, world.a)  # b dialled: what a sends to b are answers here
 
-    world.proxy.set_rule(world.a, world.b, Rule(cut=True))
+    world.proxy.set_rules({(world.a, world.b): Rule(cut=True)})
     far.sendall(b"from a")
     near.sendall(b"from b")
 
@@ -175,7 +175,7 @@ def test_a_cut_holds_data_and_closes_without_a_reset(world: World) -> None:
 
 
 def test_a_dial_during_a_cut_arrives_after_healing_unless_it_was_abandoned(world: World) -> None:
-    world.proxy.set_rule(world.b, world.a, Rule(cut=True))  # the answer to a dial would be lost
+    world.proxy.set_rules({(world.b, world.a): Rule(cut=True)})  # the answer to a dial would be lost
     given_up = world.dial(world.a, world.b)
     given_up.shutdown(socket.SHUT_WR)
     with contextlib.suppress(ConnectionResetError):
@@ -206,7 +206,7 @@ def test_a_reset_closes_both_ends_of_the_connection(world: World) -> None:
 
 def test_delay_is_a_lower_bound_and_keeps_the_order(world: World) -> None:
     near, far = world.connect(world.a, world.b)
-    world.proxy.set_rule(world.a, world.b, Rule(delay_s=0.1, jitter_s=0.05))
+    world.proxy.set_rules({(world.a, world.b): Rule(delay_s=0.1, jitter_s=0.05)})
 
     def send() -> None:
         for number in range(20):
@@ -219,7 +219,7 @@ def test_delay_is_a_lower_bound_and_keeps_the_order(world: World) -> None:
 
 def test_packet_loss_delays_data_by_the_retransmission_time(world: World) -> None:
     near, far = world.connect(world.a, world.b)
-    world.proxy.set_rule(world.a, world.b, Rule(loss=1.0))
+    world.proxy.set_rules({(world.a, world.b): Rule(loss=1.0)})
     began = time.monotonic()
     near.sendall(b"lost")
     expect(far, b"lost")
@@ -228,7 +228,7 @@ def test_packet_loss_delays_data_by_the_retransmission_time(world: World) -> Non
 
 def test_bandwidth_limit_slows_a_transfer(world: World) -> None:
     near, far = world.connect(world.a, world.b)
-    world.proxy.set_rule(world.a, world.b, Rule(bandwidth_bytes_s=1_000_000))
+    world.proxy.set_rules({(world.a, world.b): Rule(bandwidth_bytes_s=1_000_000)})
     began = time.monotonic()
     sending = threading.Thread(target=near.sendall, args=(bytes(300_000),))
     sending.start()
@@ -258,7 +258,7 @@ def test_the_source_is_parsed_only_from_a_complete_hello() -> None:
 
 def test_a_stopped_reader_fills_bounded_buffers_and_loses_nothing(world: World) -> None:
     near, far = world.connect(world.a, world.b)
-    world.proxy.set_rule(world.a, world.b, Rule(cut=True))
+    world.proxy.set_rules({(world.a, world.b): Rule(cut=True)})
     sent = send_until_full(near)
     world.proxy.heal()
     far.settimeout(LONG_S)

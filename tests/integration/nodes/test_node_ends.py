@@ -39,6 +39,22 @@ ThreadPoolExecutor().submit(time.sleep, 300)
 threading.Thread(target=run_out, daemon=True).start()
 main()
 """
+# Simulates a thread that gets a stack, but no memory for its first Python frame. Its `start` never returns.
+FAILED_THREAD_START = """
+import sys, threading
+from quorate.cluster.cli.entry import main
+
+class WithoutMemory(threading.Thread):
+    def _bootstrap(self):
+        raise MemoryError
+
+def start_one():
+    sys.stdin.readline()
+    WithoutMemory(name="late").start()
+
+threading.Thread(target=start_one, daemon=True).start()
+main()
+"""
 NEVER_STOPS = """
 import time
 from quorate.cluster.cli.deployment.node import _shutdown_watchdog
@@ -69,15 +85,20 @@ def test_a_stopped_node_exits_despite_a_stuck_thread() -> None:
     assert time.monotonic() - began >= EXIT_DELAY_S
 
 
-def test_a_node_exits_when_it_lacks_the_memory_for_a_graceful_shutdown(kafka, topic_prefix, tmp_path):
-    command = [sys.executable, "-c", WITHOUT_THREADS, "node", *words(tmp_path, kafka=kafka, prefix=topic_prefix)]
+@pytest.mark.parametrize(
+    ("program", "logged"),
+    [(WITHOUT_THREADS, "node_cannot_stop_in_order"), (FAILED_THREAD_START, "thread_not_started name=late")],
+    ids=["for a graceful shutdown", "for a new thread"],
+)
+def test_a_node_exits_when_it_lacks_the_memory(program, logged, kafka, topic_prefix, tmp_path):
+    command = [sys.executable, "-c", program, "node", *words(tmp_path, kafka=kafka, prefix=topic_prefix)]
     pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
     with subprocess.Popen(command, text=True, **pipes) as node:
         try:
             assert " serves " in node.stdout.readline()
             node.stdin.close()
             assert node.wait(30) == 1
-            assert any("node_cannot_stop_in_order" in line for line in node.stderr)
+            assert any(logged in line for line in node.stderr)
         finally:
             node.kill()
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import ExecutorStopped, Status
-from quorate.executor.scheduling.backlog import Backlog
+from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
@@ -26,7 +26,7 @@ Make = Callable[..., ExecutorHarness]
 @pytest.mark.parametrize("error", [ValueError, RuntimeError])
 @pytest.mark.parametrize(
     ("part", "name"),
-    [(Labels, "observe"), (Sender, "ended"), (Backlog, "offer"), (Scheduler, "tick"), (Scheduler, "rooms")],
+    [(Labels, "observe"), (Sender, "ended"), (SchedulerBacklog, "offer"), (Scheduler, "tick"), (Scheduler, "rooms")],
 )
 def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     make_harness: Make,
@@ -51,7 +51,7 @@ def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     # When a part of the core breaks
     monkeypatch.setattr(part, name, fail)
     (tmp_path / "end").touch()
-    if part is Backlog:
+    if part is SchedulerBacklog:
         one.outcome(ending)
         seqs += one.offer_many("add", [(1, 2)] * 100)
     # Then

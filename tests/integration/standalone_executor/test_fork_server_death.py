@@ -18,8 +18,9 @@ import pytest
 
 from quorate.executor import Form
 from quorate.executor.handlers.source import Source
-from quorate.executor.running.runners.fork_server_client import Forked, ForkServerClient
+from quorate.executor.running.runners.fork_server_client import ForkServerClient
 from quorate.executor.running.runners.runner_process import RunnerProcess
+from quorate.executor.scheduling.pools.instructions import Start
 from tests.integration.standalone_executor.executor_harness import is_alive
 from tests.waiting import WITHIN_S, until
 
@@ -51,7 +52,7 @@ def runner(tmp_path: Path) -> Iterator[RunnerProcess]:
     """Return a runner whose worker creates the file `imported` when it starts."""
     (tmp_path / "announced.py").write_text(MODULE)
     source = Source(name="announced", parts=("announced",), options=(("path", str(tmp_path)),))
-    with closing(RunnerProcess(1, Form.PROCESS, 1, source)) as created:
+    with closing(RunnerProcess(Start(runner=1, source=source, form=Form.PROCESS, slots=1))) as created:
         yield created
 
 
@@ -79,6 +80,7 @@ def test_a_report_is_received_even_if_the_fork_server_dies_with_unread_requests(
     until(lambda: not is_alive(server.pid), "the fork server has died")
     # Then
     events, is_server_alive = server.receive()
-    assert ([type(event) for event in events], is_server_alive) == ([Forked], False)
-    runner.forked(events[0])
+    [((kind, _, pid), pidfds)] = events
+    assert (kind, is_server_alive) == ("forked", False)
+    runner.forked(pid, pidfds)
     runner.kill_as_crash()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -26,15 +27,8 @@ def test_an_identity_on_disk_does_not_prove_that_the_takeover_has_finished(
     with KeyService(listen, [], tmp_path / "ledger") as ledger:
         # A node that was stopped during a takeover has stored the identity, but has not written the owner record.
         ledger.bind(IDENTITY, ledger.reserve(1)[0], 1 << IDENTITY_BITS)
-        ownership = TopicOwnership(
-            settings,
-            ledger,
-            OrderTable(),
-            producer,
-            on_owned=lambda: None,
-            on_caught_up=lambda _: None,
-            failed=failures.append,
-        )
+        context = SimpleNamespace(settings=settings, ledger=ledger, orders=OrderTable(), failed=failures.append)
+        ownership = TopicOwnership(context, producer, on_owned=lambda: None, on_caught_up=lambda _: None)
         try:
             with pytest.raises(Unavailable, match="does not own its Kafka topics yet"):
                 ownership.await_takeover(0.0)

@@ -23,13 +23,14 @@ from quorate.cluster.kafka.access.access_check import Refusals, connect, require
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
-from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics, repair_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics, repair_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
 from quorate.cluster.values.views import DeadFilter
+from tests.deleted_records import delete_below
 from tests.secured_kafka import (
     GUEST,
     GUEST_PASSWORD,

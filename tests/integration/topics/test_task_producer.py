@@ -8,15 +8,11 @@ from contextlib import closing
 
 import pytest
 
+from quorate.cluster.kafka.consuming.whole_topics import whole_topics_consumer
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
-from quorate.cluster.kafka.writing.producer import (
-    PRODUCER_QUEUE_RECORDS_MAX,
-    Answer,
-    TaskProducer,
-    whole_topics_consumer,
-)
+from quorate.cluster.kafka.writing.producer import PRODUCER_QUEUE_RECORDS_MAX, Answer, TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import PARTITIONS

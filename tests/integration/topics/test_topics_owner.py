@@ -19,7 +19,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
-from quorate.cluster.kafka.topics.topic_admin import delete_below, ensure_topics
+from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.node.topics.topics_owner import RUNNING_S
@@ -28,6 +28,7 @@ from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
+from tests.deleted_records import delete_below
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]

@@ -122,6 +122,14 @@ def test_the_manuals_example_works_directly_and_through_nginx(node: WebNode, api
     assert api.call("GET", f"/tasks/{api.submit(shown_task)}")[1]["state"] == "delayed"
 
 
+def test_a_task_is_found_by_its_idempotency_key_and_described(api: Api) -> None:
+    key = api.submit(LATER | {"unique": "a/b c", "tenant": "acme"})
+    status, found = api.call("GET", "/tasks", params={"unique": "a/b c", "describe": "true"})
+    assert (status, found["key"], found["description"]["tenant"]) == (200, key, "acme")
+    assert api.call("GET", f"/tasks/{key}?describe=true") == (200, found)
+    assert (api.code("GET", "/tasks?unique=other"), api.code("GET", "/tasks")) == ("not-found", "invalid")
+
+
 def test_results_and_failures_are_returned_as_json(api: Api) -> None:
     key = api.submit({"handler": "receipt"})
     receipt = {"at": "2027-01-31T09:00:00+00:00", "total": "9.90", "pdf": "JVBERg=="}

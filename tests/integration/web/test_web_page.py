@@ -13,6 +13,7 @@ from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
 from typer.testing import CliRunner
 
+from quorate import DeadFilter
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
 from tests.integration.limits.test_steering import await_limit
@@ -119,6 +120,25 @@ def test_user_supplied_text_is_escaped(page: Page, shop: Shop) -> None:
     expect(row.locator("pre", has_text="Traceback (most recent call last)")).to_be_visible()
     assert page.locator("main img").count() == 0
     assert page.title() == "Dead letters · Quorate"
+
+
+def test_a_dead_task_is_found_by_tenant_and_idempotency_key_and_corrected(page: Page, shop: Shop) -> None:
+    task = shop.client.options(tenant="acme", unique="import:7").submit("import_orders", "e.csv")
+    task.wait(60)
+    show(page, shop, "dead?tenant=acme")
+    expect(page.get_by_role("row").filter(has_text="import_orders")).to_contain_text("(acme)")
+    show(page, shop, "tasks")
+    page.get_by_label("Idempotency key").fill("import:7")
+    page.get_by_role("button", name="Search").click()
+    expect(page.get_by_role("definition").filter(has_text="acme")).to_be_visible()
+    page.get_by_label("Corrected arguments").fill('["f.csv"]')
+    page.get_by_role("button", name="Retry with these arguments").click()
+    confirm(page, "Retry")
+    expect(page.get_by_role("status")).to_contain_text("resubmitted as task")
+    new_key = int(page.get_by_role("status").get_by_role("link").inner_text().split()[1])
+    shop.client.wait([new_key], 60)
+    assert "f.csv" in shop.client.status(new_key).error
+    list(shop.client.settle_dead("discard", DeadFilter(tenant="acme")))
 
 
 def test_dead_tasks_are_retried_by_selection_and_discarded_by_filter(page: Page, shop: Shop) -> None:
@@ -316,6 +336,18 @@ def test_a_guarded_page_asks_for_a_token_once(browser: Browser) -> None:
         expect(page.get_by_text("read only")).to_be_visible()
         assert page.evaluate("document.cookie") == ""
         page.get_by_role("button", name="Sign out").click()
+        expect(page.get_by_label("Token")).to_be_visible()
+        page.close()
+
+
+def test_a_page_asks_for_a_token_only_when_the_node_has_required_one(browser: Browser) -> None:
+    with guarded_page("read wall " + "r" * 16) as address:
+        page, held = browser.new_page(), []
+        page.route("**/session", lambda route: held.append(route))
+        page.goto(address)
+        expect(page.get_by_text("Loading…")).to_be_visible()
+        expect(page.get_by_label("Token")).to_have_count(0)
+        until(lambda: page.title() is not None and held, "the page asks for its session")[0].continue_()
         expect(page.get_by_label("Token")).to_be_visible()
         page.close()
 

@@ -122,7 +122,7 @@ def test_entries_of_a_revoked_partition_are_forgotten() -> None:
     world.submit(1, 5000)
     node = Node(world)
     node.settle()
-    (spot,) = [each for each in node.flow.tier_partitions() if each.topic == NEAR]
+    (spot,) = [each for each in node.flow._partitions if each.topic == NEAR]
     assert node.flow.near == 1
     node.flow.revoked(spot)
     world.now_ms += 6000

@@ -38,7 +38,7 @@ def test_nothing_is_committed_past_an_open_record(gaps: list[int], sizes: list[i
         naive = min((o for o in offsets if o not in done), default=offsets[-1] + 1)
         assert (window.to_commit() or window.committed) == naive
         assert len(window) == len([o for o in offsets if o >= naive])
-        window.mark_committed(naive)
+        window.committed = naive
         assert window.to_commit() is None
 
 

@@ -139,7 +139,6 @@ FORMATS = {
     "loan": Format(["Loan", 1, 2, "t", 0, [4], [b"key"], [ENVELOPE], 0, 9], PLAIN, decode_message),
     "settle": Format(["Settle", 1, [2], [3]], PLAIN, decode_message),
     "news": Format(NEWS, as_json, read_news),
-    "news of 0.2": Format({"name": "n", "parked": [{"h": 3}, 1]}, as_json, read_news),
 }
 
 

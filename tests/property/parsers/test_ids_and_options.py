@@ -12,13 +12,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from quorate.cluster.cli.submitting.json_input import parse_arguments
+from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.envelope import KEY_MAX, decode_key, decode_keys, encode_key
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.log.records import parse_place
 from quorate.cluster.values.task_ids import SALT_BITS, parse_key, parse_salt, uuid_of
-from quorate.cluster.web.api.requests import parse_kill
+from quorate.cluster.web.api.requests import parse_flag
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers import guarantee
 from quorate.executor.handlers.declaration import parse_lane
@@ -26,6 +26,11 @@ from quorate.executor.values.task import Lane
 from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_text
 
 pytestmark = pytest.mark.unit
+
+
+def parse_kill(text: str) -> bool:
+    return parse_flag({"kill": text}, "kill")
+
 
 # A valid text, its parser, and the errors that the parser may raise.
 PARSERS: list[tuple[str, Callable[[str], object], tuple[type[Exception], ...]]] = [

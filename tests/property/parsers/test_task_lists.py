@@ -12,6 +12,7 @@ from hypothesis import strategies as st
 from quorate.cluster.node.queues.queue_messages import MAGIC, PartitionOffsets, Reply, decode_message, encode_message
 from quorate.cluster.node.queues.unfinished_pages import STATES, PartitionRows, Query, merged_page, parse_offsets
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import UnfinishedView
 from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields, wrong_text
 
@@ -32,7 +33,10 @@ def test_a_query_and_its_reply_round_trip(
     number: int, state: str, text: str, arguments: bytes | None, keys: list[int]
 ) -> None:
     query = Query.of(state, text, f"tenant {number}", arguments is not None, f"1:{number}", number)
-    tasks = [UnfinishedView(key=key, state=state, handler=text, arguments=arguments) for key in keys]
+    description = TaskDescription(handler=text, tenant=text, cost=number) if text else None
+    tasks = [
+        UnfinishedView(key=key, state=state, handler=text, arguments=arguments, description=description) for key in keys
+    ]
     reply = Reply(
         [0, 2], [PartitionOffsets(text, keys[1:], bool(text))], keys, tasks, (number, keys[0]) if keys else None
     )

@@ -13,11 +13,20 @@ if __name__ == "__main__":  # the paths of 0.2
     from quorate.cluster.engine.tables.drains import drained_nodes
     from quorate.cluster.engine.tables.renames import renames_of
     from quorate.cluster.engine.tables.totals import tenants_of, totals_of
+
+    def paused_and_purged(state):
+        return [state.paused_handlers(), state.paused_lanes()], [state.purged_handlers(), state.purged_lanes()]
+
 else:
     from quorate.cluster.node.limits import limits_table as limits
     from quorate.cluster.node.limits.drains import drained_nodes
+    from quorate.cluster.node.limits.limit_commands import Kind
     from quorate.cluster.node.limits.renames import renames_of
     from quorate.cluster.node.limits.totals import tenants_of, totals_of
+
+    def paused_and_purged(state):
+        kinds = (Kind.HANDLER, Kind.LANE)
+        return map(state.paused_names, kinds), map(state.purge_times, kinds)
 
 
 def replay(snapshot, entries):
@@ -32,6 +41,7 @@ def replay(snapshot, entries):
         except CommandRefused as error:
             answers.append(str(error))
     state = table.state
+    paused, purged = paused_and_purged(state)
     return {
         "answers": answers,
         "version": table.version,
@@ -40,8 +50,8 @@ def replay(snapshot, entries):
         "tenants": tenants_of(state),
         "renames": {old: list(rename) for old, rename in renames_of(state).items()},
         "drained": sorted(drained_nodes(state)),
-        "paused": [sorted(state.paused_handlers()), sorted(state.paused_lanes())],
-        "purged": [state.purged_handlers(), state.purged_lanes()],
+        "paused": list(map(sorted, paused)),
+        "purged": list(purged),
     }
 
 

@@ -17,7 +17,6 @@ from quorate.cluster.node.limits import legacy_limits
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb, parse_change
 from quorate.cluster.node.limits.limits_table import SUBJECTS_MAX, LimitsState, changed
 from quorate.cluster.node.limits.limits_view import limits_view
-from quorate.consensus import CommandRefused
 from tests.chaos.upgrades.versioned_node import unpack_release
 from tests.property.tables import released_limits
 from tests.property.tables.released_limits import replay
@@ -109,32 +108,15 @@ def rename(old: str, new: str, verb: Verb = Verb.RENAME) -> Change:
         ("clear", "purge:lane:io-long", None, "purge:lane:io-long"),
     ],
 )
-def test_before_the_switch_a_change_is_proposed_as_in_0_2(
-    verb: str, subject: str, value: int | None, stored: str
-) -> None:
+def test_a_change_that_0_2_stored_keeps_its_meaning(verb: str, subject: str, value: int | None, stored: str) -> None:
     change = parse_change(verb, subject, value, "ann")
-    assert legacy_limits.command(change) == [65, verb, stored, value, "ann"]
+    assert legacy_limits.read_command([65, verb, stored, value, "ann"]) == change
     assert change.words() == (verb, subject)
 
 
-def test_before_the_switch_a_rename_is_proposed_as_a_pause() -> None:
-    assert legacy_limits.command(rename("a", "b")) == [65, "pause", "source:a => b", None, "ann"]
-    assert legacy_limits.command(rename("a", "b", Verb.UNRENAME)) == [65, "resume", "source:a => b", None, "ann"]
-
-
-@pytest.mark.parametrize(
-    "change",
-    [
-        parse_change("set", "rate:a", 10_001, "ann"),
-        parse_change("set", "handler:a (all nodes)", 1, "ann"),
-        parse_change("pause", "source:a => b", None, "ann"),
-        rename("a => b", "c"),
-        rename("a" * 190, "b" * 10),
-    ],
-)
-def test_what_an_old_command_cannot_express_is_refused(change: Change) -> None:
-    with pytest.raises(CommandRefused, match=r"needs Quorate 0\.3 or later on every node"):
-        legacy_limits.command(change)
+def test_a_rename_that_0_2_stored_as_a_pause_keeps_its_meaning() -> None:
+    assert legacy_limits.read_command([65, "pause", "source:a => b", None, "ann"]) == rename("a", "b")
+    assert legacy_limits.read_command([65, "resume", "source:a => b", None, "ann"]) == rename("a", "b", Verb.UNRENAME)
 
 
 def test_the_view_lists_drains_among_the_pauses_and_renames_only_in_the_history() -> None:

@@ -46,9 +46,9 @@ def call_ids_are_reused() -> None:
     """Reuse the same proposer ID after a restart, with sequence numbers starting at 1 again."""
     init = Replica.__init__
 
-    def same(self: Any, **parts: Any) -> None:
-        init(self, **parts)
-        self.calls.proposer = zlib.crc32(parts["node"].encode())
+    def same(self: Any, *args: Any, **parts: Any) -> None:
+        init(self, *args, **parts)
+        self.calls.proposer = zlib.crc32(self.node.encode())
 
     Replica.__init__ = same  # type: ignore[method-assign]
 
@@ -59,10 +59,6 @@ def no_deadlines() -> None:
 
 def nothing_is_proposed_again() -> None:
     group_commit.RESEND_FIRST_S = math.inf  # type: ignore[assignment]
-
-
-def new_commands_are_proposed_at_once() -> None:
-    Replica._unsupported_error = lambda self, opcode: None  # type: ignore[method-assign]
 
 
 def a_refusal_raises() -> None:

@@ -67,7 +67,6 @@ MUTANTS = {
     "C5": Mutant("no deadlines", calls.no_deadlines),
     "C6": Mutant("a call is proposed after its deadline", calls.deadlines_are_seen_after_proposing),
     "D2": Mutant("a command that is refused raises", calls.a_refusal_raises),
-    "D6": Mutant("a command is proposed that a member does not know", calls.new_commands_are_proposed_at_once),
     "I18": Mutant("a binding ends when its task finishes", fan_out.bindings_end_with_their_task),
     "I18b": Mutant("equal calls of a fan-out are not numbered", fan_out.equal_calls_are_not_numbered),
     "E1": Mutant("one entry back a round, once for each message", raft.one_entry_back_a_round),

@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import struct
 import zlib
+from collections.abc import Callable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from quorate.consensus.config import LedgerConfig
+from quorate.consensus.raft.environment import Environment
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.storage.journal import SyncMode
 from tests.simulation.checkers.combined import Checkers, Violation
@@ -118,10 +120,9 @@ class Cluster:
         node = self.nodes[name] = SimNode(self, name, self.group(), joining=True)
         return node
 
-    def build_replica(self, node: SimNode, **parts: Any) -> Replica:
-        return Replica(
-            node=node.name, storage=node.storage, links=node.links, config=self.config, sync=self.sync, **parts
-        )
+    def build_replica(self, node: SimNode, *, clock: Callable[[], float], rng: Random, **parts: Any) -> Replica:
+        environment = Environment(node=node.name, links=node.links, config=self.config, clock=clock, rng=rng)
+        return Replica(environment, node.storage, sync=self.sync, **parts)
 
     def monotonic(self) -> float:
         """Return the time of the node that is running. pysyncobj has only one clock per process."""

@@ -177,7 +177,6 @@ class Workload:
             size_bytes=operation.size_bytes,
             needs_session=operation.needs_session,
             is_membership_change=operation.is_membership_change,
-            opcode=operation.opcode,
         )
         record.details["then"] = then
         cluster.checkers.call_began(record)

@@ -5,10 +5,10 @@ clock, randomness, thread, socket, process or environment, directly or through t
 """
 
 LAYERS = (
-    ("cluster/values/", "cluster/watched_thread.py"),
+    ("cluster/values/", "cluster/atomic_files.py", "cluster/clocks.py", "cluster/watched_thread.py"),
     ("cluster/kafka/",),
-    ("cluster/node/load/", "cluster/node/retries/"),
-    ("cluster/node/members/", "cluster/node/history/"),
+    ("cluster/node/load/", "cluster/node/retries/", "cluster/node/counters.py"),
+    ("cluster/node/members/", "cluster/node/history/", "cluster/node/descriptions.py"),
     ("cluster/node/limits/", "cluster/node/ordering/"),
     ("cluster/node/permits/", "cluster/node/dependencies/"),
     ("cluster/node/handlers/", "cluster/node/lifecycle/", "cluster/node/dispatch/", "cluster/node/submitting/"),
@@ -51,14 +51,16 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "results": "floors result_index",
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
-    "submitting": "admission call_check debounced_store",
-    "task_status": "claim_status counts explanation last_failure",
+    "submitting": "admission call_check debounced_store known_handlers",
+    "task_status": "claim_status counts reason_sentences unique_lookup",
     "topics": "takeover",
 }
 CORES = (
     "cluster/values/",
     "cluster/node/all_tables.py",
+    "cluster/node/counters.py",
     "cluster/node/dependencies/",
+    "cluster/node/descriptions.py",
     "cluster/node/dispatch/",
     "cluster/node/permits/",
     *(f"cluster/node/{folder}/{name}.py" for folder, names in NODE_CORES.items() for name in names.split()),

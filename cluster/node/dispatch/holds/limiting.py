@@ -5,7 +5,8 @@ A limited task is dispatched in three steps:
 1. `allow` estimates how many tasks of a queue fit, and the caller takes or borrows that many.
 2. `request` reads their costs, asks the ledger for those that fit, and returns the others to be put back. A worker slot
    stays reserved for each requested task.
-3. The caller passes the ledger's answer to `account`, and delivers the granted tasks with their permits.
+3. The caller passes the ledger's answer to `account`, and delivers the granted tasks with their permits. Tasks that
+   reuse the units of a finished one need no answer.
 
 If not even the first task fits, a waiter takes a place for it, and `serve` tries the queue again at its turn.
 
@@ -26,7 +27,7 @@ from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.holds.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Slots, Withdraw
+from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, RequestPermits, Slots, Withdraw
 from quorate.cluster.node.permits.account import Take
 from quorate.cluster.node.permits.limit_reasons import UPGRADE, detailed_reason, reason_of
 from quorate.cluster.node.permits.needs import Need, needs_of
@@ -147,13 +148,18 @@ class Limiting(Hold):
         costs = [_cost(envelope_or_none(value)) for value in records.values] if is_weighted else [1] * count
         self._mean_costs[queue.handler] = sum(costs) // count
         number = waiter.number if waiter else 0
-        for need in needs:
-            count = count_fitting(list(map(need.units, costs[:count])), self.account.free(need, wall_ms, number))
-            if not count:
-                self._wait(queue, need, self._first_task(records), now, wall_ms)
-                return 0
+
+        def fitting(free: Callable[[Need, int, int], int]) -> list[int]:
+            return [count_fitting(list(map(need.units, costs)), free(need, wall_ms, number)) for need in needs]
+
+        grantable = fitting(self.account.grantable)
+        reusable = min(fitting(self.account.reusable), default=count)
+        if not (count := max(reusable, min(grantable, default=0))):
+            self._wait(queue, needs[grantable.index(0)], self._first_task(records), now, wall_ms)
+            return 0
         position = number or self.account.next_position(wall_ms)
-        self.account.request(Take(records.only(range(count)), costs[:count], needs, position, is_claimed))
+        take = Take(records.only(range(count)), costs[:count], needs, position, is_claimed)
+        (self.account.reuse if count == reusable else self.account.request)(take)
         if waiter is not None:
             self.waiters.served(waiter, needs)
         return count
@@ -215,6 +221,13 @@ class Limiting(Hold):
             elif self.waiters.of(queue) is None:
                 self.claimed.wake(queue)
         return withdrawn
+
+    def next_command(self, now: float, wall_ms: int) -> RequestPermits | None:
+        if not self.account:
+            return None
+        awaits_loan = any(self.applies_to(ask.queue) for _, ask, _ in self._borrower.asks.values())
+        request = self.account.next_command(now, wall_ms, awaits_loan=awaits_loan)
+        return request and RequestPermits(*request)
 
     def needed_no_permit(self, queue: QueueId) -> None:
         """Give up the turn of the queue's waiter, because the records that were taken for it needed no permit."""

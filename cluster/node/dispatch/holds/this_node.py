@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections import Counter
 
+from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.instructions import NodeState
 from quorate.cluster.values.log.queues import QueueId
@@ -58,9 +59,7 @@ class InFlight(Hold):
 
     def count(self, queue: QueueId, change: int) -> None:
         """Adjust the number of tasks in flight for the queue's handler."""
-        self.tasks[queue.handler] += change
-        if not self.tasks[queue.handler]:
-            del self.tasks[queue.handler]
+        add_count(self.tasks, queue.handler, change)
 
     def begin_round(self, bytes_free: int) -> None:
         self._bytes_left, self._bytes_taken = bytes_free, {}

@@ -1,6 +1,6 @@
 // The dead-letter queue, with actions to retry or discard selected tasks or all that match a filter.
 
-import { html, nothing, table, attempts, errorLine, searchProgress, options, confirmAction, tasks } from "../parts.js";
+import { html, nothing, table, attempts, errorLine, handlerLabel, searchProgress, options, confirmAction, tasks } from "../parts.js";
 import { RowSelection } from "../choice.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
@@ -9,7 +9,7 @@ const choice = new RowSelection();
 const nameOf = (one) => (one.key === "0" ? one.place : one.key);
 const SINCE = { "": "Any time", 3600: "Last hour", 86400: "Last 24 hours", 604800: "Last 7 days" };
 
-const filterOf = ({ handler = "", error = "", since = "" }) => ({ handler, error, since_ms: since ? String(Date.now() - since * 1000) : "" });
+const filterOf = ({ handler = "", tenant = "", error = "", since = "" }) => ({ handler, tenant, error, since_ms: since ? String(Date.now() - since * 1000) : "" });
 
 const detailsCell = (one) => html`<details>
   <summary>${errorLine(one.error)}${one.outcome === "abandoned" ? html` <span class="odd">may have run</span>` : nothing}</summary>
@@ -28,7 +28,7 @@ export default {
   view({ data, query, loading, mayAct, reload, redraw }) {
     const found = data?.tasks ?? [];
     const chosen = choice.of(found.map(nameOf));
-    const isFiltered = query.handler || query.error || query.since;
+    const isFiltered = query.handler || query.tenant || query.error || query.since;
     const act = async (verb, confirmLabel, names) => {
       const what = names ? tasks(names.length) : isFiltered ? "all dead tasks that match the filter" : "all dead tasks";
       const then = verb === "retry" ? "Each runs as a new task with a new key." : "They are removed from the list and will not run.";
@@ -41,6 +41,7 @@ export default {
     return html`
       <form role="search" @submit=${search}>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
+        <label>Tenant<input name="tenant" .value=${query.tenant ?? ""}></label>
         <label>Error contains<input type="search" name="error" .value=${query.error ?? ""}></label>
         <label>Failed<select name="since">${options(SINCE, query.since)}</select></label>
         <button class="strong">Search</button><button type="button" @click=${reload}>Refresh</button>
@@ -58,7 +59,7 @@ export default {
         columns: [
           mayAct && choice.column(found.map(nameOf), nameOf, redraw),
           { name: "Task", cell: (one) => (one.key === "0" ? one.place : html`<a href="#tasks?key=${one.key}">${one.key}</a>`), kind: "tight" },
-          { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+          { name: "Handler", cell: handlerLabel, kind: "break" },
           { name: "Failed at", cell: (one) => html`<span title=${exactly(one.died_ms)}>${moment(one.died_ms)}</span>`, kind: "tight" },
           { name: "Attempts", cell: (one) => count(one.attempts.length), kind: "num" },
           { name: "Error", cell: detailsCell, kind: "whole" },

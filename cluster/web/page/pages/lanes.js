@@ -1,6 +1,6 @@
 // The backlog and the workers of each lane.
 
-import { html, nothing, table, confirmAction, runAction } from "../parts.js";
+import { html, table, confirmAction, runAction } from "../parts.js";
 import { count, seconds, moment, ago, bytes, exactly } from "../format.js";
 
 const OPEN_ROWS_MAX = 24;

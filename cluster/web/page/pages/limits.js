@@ -1,16 +1,23 @@
 // Limits, pauses and purges, with the history of who changed them.
 
-import { html, nothing, table, confirmAction, runAction } from "../parts.js";
+import { html, nothing, table, runAction } from "../parts.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
 
 const VERBS = { set: "limited to", clear: "limit cleared", pause: "paused", resume: "resumed", purge: "purged", rename: "renamed", unrename: "rename undone" };
 
+const tenantUse = (use) => html`<div class="break">${use.tenant}: ${count(use.used)} of ${count(use.value)}</div>`;
+
+function chooseTenant(event) {
+  event.preventDefault();
+  location.hash = `limits?${new URLSearchParams(new FormData(event.target))}`;
+}
+
 export default {
   title: "Limits",
   isSteady: () => true,
-  load: () => list("limits"),
-  view({ data, loading, mayAct, reload }) {
+  load: ({ tenant }) => list("limits", { tenant }),
+  view({ data, query, loading, mayAct, reload }) {
     if (!data) return html`<p class="none">${loading ? "Loading…" : ""}</p>`;
     const set = async (event) => {
       event.preventDefault();
@@ -45,10 +52,12 @@ export default {
         columns: [
           { name: "Subject", cell: (one) => one.subject, kind: "break" },
           { name: "Limit", cell: (one) => one.description },
-          { name: "Used", cell: (one) => (one.used == null ? "" : count(one.used)) },
+          { name: "Used", cell: (one) => (one.used == null ? one.tenants.map(tenantUse) : count(one.used)) },
           { name: "Handlers", cell: (one) => one.handlers.join(", "), kind: "break" },
         ],
       }) : nothing}
+      ${data.named.some((one) => one.scope === "tenant") ? html`<form role="search" class="below" @submit=${chooseTenant}>
+        <label>Tenant<input name="tenant" placeholder="Recently active" .value=${query.tenant ?? ""}></label><button>Show use</button></form>` : nothing}
       ${table({ caption: "Change history", note: "Newest first.", rows: [...data.history].reverse(), key: (one) => one.number, none: "None yet.", columns: [...what, ...who] })}`;
   },
 };

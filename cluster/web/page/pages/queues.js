@@ -1,6 +1,6 @@
 // Each handler's queue, and the tasks that are waiting, running, delayed or retrying.
 
-import { html, nothing, table, errorLine, options, confirmAction } from "../parts.js";
+import { html, nothing, table, errorLine, handlerLabel, options, confirmAction } from "../parts.js";
 import { ago, count, exactly, moment } from "../format.js";
 import { list } from "../server.js";
 
@@ -47,7 +47,7 @@ function tasks(data, { query, mayAct, reload }) {
     caption: `${STATES[state]} tasks`, rows: data.tasks, key: (one) => one.key, none: `No ${state} tasks match the filter.`,
     columns: [
       { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-      { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+      { name: "Handler", cell: handlerLabel, kind: "break" },
       isTimed ? time("Due at", "due_ms") : state === "running" ? time("Started", "started_ms") : time("Submitted", "submitted_ms"),
       state === "running" && { name: "Node", cell: (one) => one.node, kind: "tight" },
       { name: "Arguments", cell: call, kind: "whole" },

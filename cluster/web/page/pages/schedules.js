@@ -1,6 +1,6 @@
 // Schedules and their next firing times.
 
-import { html, nothing, table, confirmAction, runAction } from "../parts.js";
+import { html, table, confirmAction, runAction } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 

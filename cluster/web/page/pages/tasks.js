@@ -1,6 +1,6 @@
 // Recent runs, and the full history of one task.
 
-import { html, svg, nothing, table, attempts, errorLine, withCode, options, confirmAction } from "../parts.js";
+import { html, svg, nothing, table, attempts, errorLine, handlerLabel, withCode, figures, options, confirmAction } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
 
@@ -11,12 +11,12 @@ const STATES = {
 const SINCE = { "": "Any time", 900: "Last 15 minutes", 3600: "Last hour", 86400: "Last 24 hours" };
 const stateClass = (state) => (state === "done" ? "good" : state === "cancelled" || state === "expired" ? "dim" : "bad");
 
-const filterOf = ({ handler, state, error, since, cursor }) => ({ handler, state, error, cursor, since_ms: since ? String(Date.now() - since * 1000) : "" });
+const filterOf = ({ handler, tenant, state, error, since, cursor }) => ({ handler, tenant, state, error, cursor, since_ms: since ? String(Date.now() - since * 1000) : "" });
 
 function search(event) {
   event.preventDefault();
   const params = Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, value.trim()]).filter(([, value]) => value));
-  location.hash = `tasks?${new URLSearchParams(params.key ? { key: params.key } : params)}`;
+  location.hash = `tasks?${new URLSearchParams(params.key ? { key: params.key } : params.unique ? { unique: params.unique } : params)}`;
 }
 
 // A timeline of the task's runs, with one row per node. Short runs get a minimum width, so that they stay visible.
@@ -57,9 +57,16 @@ function detail(one, { mayAct, reload }) {
   const runNow = async () => {
     if (await confirmAction(`Run task ${one.key} now, instead of at ${moment(one.due_ms)}?`, "Run now", { act: "run-now", keys: [one.key] })) reload();
   };
+  const correct = async (event) => {
+    event.preventDefault();
+    const params = { act: "dead-correct", key: one.key, args: event.target.elements.args.value };
+    if (await confirmAction(`Retry task ${one.key} with these arguments? It runs as a new task with a new key.`, "Retry", params)) reload();
+  };
+  const taskOptions = Object.entries(one.options).map(([name, value]) => (name.endsWith("_ms") ? [name.slice(0, -3), moment(value)] : [name, value]));
   const isOpen = ["delayed", "waiting", "running", "retrying"].includes(one.state);
   const progress = one.progress, more = one.dead ?? one.doubt, argumentsText = more?.arguments ?? one.arguments;
   return html`<p><a href="#tasks">Recent runs</a></p><h2>${one.handler} ${one.key}: ${one.state}</h2>
+    ${taskOptions.length ? figures(taskOptions) : nothing}
     ${one.whys.map((text) => html`<p>${withTaskLinks(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
     ${progress ? html`<p>Progress: ${progress.done}${progress.total ? ` of ${progress.total}` : ""} ${progress.note}</p>` : nothing}
     ${mayAct && isOpen ? html`<div class="tools">${one.due_ms ? html`<button @click=${runNow}>Run now</button>` : nothing}<button @click=${cancel}>Cancel</button></div>` : nothing}
@@ -70,6 +77,8 @@ function detail(one, { mayAct, reload }) {
       ${one.submitted_ms ? html`<li><b>Accepted</b> <span class="dim" title=${exactly(one.submitted_ms)}>${moment(one.submitted_ms)}</span></li>` : nothing}
       ${one.runs.map((run) => event(one, run))}</ol>
     ${argumentsText != null ? html`<h2>Arguments</h2><pre>${one.handler || more?.handler}(${argumentsText})</pre>` : nothing}
+    ${mayAct && one.dead && !one.dead.settled ? html`<form @submit=${correct}>
+      <label>Corrected arguments, as a JSON list or object<input class="wide" name="args" required></label><button>Retry with these arguments</button></form>` : nothing}
     ${one.traceback ? html`<h2>Last traceback</h2><pre tabindex="0">${one.traceback}</pre>` : nothing}
     ${more?.attempts.length ? html`<details><summary>Failed attempts</summary>${attempts(more.attempts)}</details>` : nothing}
     ${one.result != null ? html`<h2>Result</h2><pre>${one.result}</pre>` : nothing}${one.no_result ? html`<p class="dim">${one.no_result}</p>` : nothing}
@@ -86,7 +95,7 @@ function recentRuns(data, query) {
     caption: "Recent runs", note, rows: data.runs, key: (one) => `${one.key} ${one.attempt} ${one.ended_ms}`, none: "No runs match the filter.",
     columns: [
       { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-      { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+      { name: "Handler", cell: handlerLabel, kind: "break" },
       { name: "State", cell: (one) => html`<span class=${stateClass(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
       { name: "Finished", cell: (one) => html`<span title=${exactly(one.ended_ms)}>${moment(one.ended_ms)}</span>`, kind: "tight" },
       { name: "Run time", cell: (one) => (one.run_s ? seconds(one.run_s) : "< 1 ms"), kind: "num" },
@@ -97,21 +106,25 @@ function recentRuns(data, query) {
   })}${data.cursor ? html`<p><a href="#tasks?${new URLSearchParams({ ...query, cursor: data.cursor })}">Older runs</a></p>` : nothing}`;
 }
 
+const isOneTask = (query) => Boolean(query.key || query.unique);
+
 export default {
   title: "Tasks",
-  isSteady: (query) => Boolean(query.key),
-  load: (query) => (query.key ? list("task", { key: query.key, zone_s: -60 * new Date().getTimezoneOffset() }) : list("runs", filterOf(query))),
+  isSteady: isOneTask,
+  load: (query) => (isOneTask(query) ? list("task", { key: query.key, unique: query.unique, zone_s: -60 * new Date().getTimezoneOffset() }) : list("runs", filterOf(query))),
   view(context) {
     const { data, query, loading, reload } = context;
-    const isOfQuery = data && (query.key ? data.key === query.key : data.runs);
+    const isOfQuery = data && (query.unique ? data.unique === query.unique : query.key ? data.key === query.key : data.runs);
     return html`<form role="search" @submit=${search}>
         <label>Task key<input name="key" inputmode="numeric" .value=${query.key ?? ""}></label>
+        <label>Idempotency key<input name="unique" .value=${query.unique ?? ""}></label>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
+        <label>Tenant<input name="tenant" .value=${query.tenant ?? ""}></label>
         <label>State<select name="state">${options({ "": "Any", ...STATES }, query.state)}</select></label>
         <label>Error contains<input type="search" name="error" .value=${query.error ?? ""}></label>
         <label>Finished<select name="since">${options(SINCE, query.since)}</select></label>
         <button class="strong">Search</button><button type="button" @click=${reload}>Refresh</button>
       </form>
-      ${!isOfQuery ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : query.key ? detail(data, context) : recentRuns(data, query)}`;
+      ${!isOfQuery ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : isOneTask(query) ? detail(data, context) : recentRuns(data, query)}`;
   },
 };

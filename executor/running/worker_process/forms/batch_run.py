@@ -67,7 +67,7 @@ class BatchRun:
 
         for number, task in self._tasks.items():
             _, _, _, _, arguments, _, _, lease, expires_ms, *_ = task
-            context = TaskContext(number, task, self._call.retry, services.side_thread, partial(is_cancelled, number))
+            context = services.task_context(number, task, self._call, partial(is_cancelled, number))
             try:
                 item = self._call.batch_item(arguments, context.make())
                 services.admit(row=len(calls), lease=lease, expires_ms=expires_ms)

@@ -139,9 +139,8 @@ class CoroutineTask:
         """
         if self._context is None:
             assert self.call is not None
-            side_thread = self._shared.services.side_thread
-            self._context = TaskContext(
-                self.number, self.fields, self.call.retry, side_thread, lambda: self.interrupted is not None
+            self._context = self._shared.services.task_context(
+                self.number, self.fields, self.call, lambda: self.interrupted is not None
             )
         return self._context.make()
 

@@ -32,6 +32,7 @@ from quorate.executor.running.worker_process.calls import Interrupt
 from quorate.executor.running.worker_process.forms.coroutine_task import CoroutineTask, LoopServices
 from quorate.executor.running.worker_process.forms.start_pace import StartPace
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
+from quorate.executor.running.worker_process.lazy_results import awaited
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
 from quorate.executor.running.worker_process.services import WorkerServices, variables_for
@@ -94,10 +95,7 @@ class LoopForm:
     def wait_for(self, awaitable: Any) -> Any:
         """Run a hook's awaitable to completion in the handlers' loop."""
 
-        async def run() -> object:
-            return await awaitable
-
-        return self._loop.run_until_complete(run())
+        return self._loop.run_until_complete(awaited(awaitable))
 
     # For the side thread.
 

@@ -29,7 +29,7 @@ from typing import Any
 
 from quorate.executor.errors import ShutdownInterrupt, TaskCancelled
 from quorate.executor.running.waiting import set_wait_listener
-from quorate.executor.running.worker_process.calls import NO_ARGUMENTS, HandlerCall, Interrupt
+from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt
 from quorate.executor.running.worker_process.forms.batch_run import BatchRun
 from quorate.executor.running.worker_process.forms.main_thread_interrupt import (
     INTERRUPTED,
@@ -41,9 +41,9 @@ from quorate.executor.running.worker_process.reporting.batch_outcomes import bat
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S, FLUSH_BYTES
 from quorate.executor.running.worker_process.services import WorkerServices, variables_for
-from quorate.executor.running.worker_process.task_context import TaskContext
 from quorate.executor.running.worker_process.task_threads import CURRENT_TASK
 from quorate.executor.running.worker_process.wrapped_call import wrapped
+from quorate.executor.values.encoding.payload import NO_ARGUMENTS
 from quorate.executor.values.task import Sample
 
 FLUSH_S = 0.002  # between tasks, buffered results are sent at this interval
@@ -227,8 +227,7 @@ class ProcessForm:
     def _call(self, call: HandlerCall, number: int, task: list[Any], *, is_measured: bool) -> Any:
         """Call a handler that needs a context, a timeout, a trace span, an event loop or a measurement."""
         interrupt, fork_guard = self._interrupt, self._services.fork_guard
-        side_thread = self._services.side_thread
-        context = TaskContext(number, task, call.retry, side_thread, lambda: interrupt.interrupted == number)
+        context = self._services.task_context(number, task, call, lambda: interrupt.interrupted == number)
         args, kwargs = call.bind(context)
         function = wrapped(call, [task], context.make)
         if is_measured:

@@ -11,11 +11,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from quorate.executor.running.ipc.task_fields import HANDLER
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
-from quorate.executor.values.task import Task
 
 ITERATION_S = 0.02  # the time that the first steps of one iteration should take together
-_HANDLER = Task._fields.index("handler")
 
 
 class StartPace:
@@ -35,7 +34,7 @@ class StartPace:
         while len(self._group) < count_max and total_s < ITERATION_S:
             _, fields = task = self._inbox.take()
             self._group.append(task)
-            total_s += self._step_s.get(fields[_HANDLER], ITERATION_S)
+            total_s += self._step_s.get(fields[HANDLER], ITERATION_S)
         self._loop.call_soon(self._begin)
         return self._group
 
@@ -49,6 +48,6 @@ class StartPace:
 
     def _end(self) -> None:
         step_s = (time.monotonic() - self._began_s) / len(self._group)
-        self._step_s.update({fields[_HANDLER]: step_s for _, fields in self._group})
+        self._step_s.update({fields[HANDLER]: step_s for _, fields in self._group})
         self._group = []
         self._resume()

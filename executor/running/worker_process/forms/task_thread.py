@@ -27,7 +27,6 @@ from quorate.executor.running.worker_process.forms.main_thread_interrupt import 
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.services import WorkerServices
-from quorate.executor.running.worker_process.task_context import TaskContext
 from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.task import Sample
 
@@ -171,7 +170,7 @@ class TaskThread:
         """Look up the handler, set its deadline, call it and return its value. Only some runs are measured."""
         services = self._services
         self.call = call = services.find_call(self.row, task[HANDLER], task[KIND])
-        context = TaskContext(number, task, call.retry, services.side_thread, lambda: self.interrupted is not None)
+        context = services.task_context(number, task, call, lambda: self.interrupted is not None)
         args, kwargs = call.bind(context)
         function = wrapped(call, [task], context.make)
         if task[LEASE] or task[EXPIRES_MS]:

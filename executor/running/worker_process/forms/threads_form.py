@@ -151,13 +151,11 @@ class ThreadsForm:
                 self._check_stall()
             if self._is_checking_timeouts:
                 for thread in tuple(self._threads):
-                    if thread.is_interruptible and thread.interrupted is None and now_s >= thread.deadline_s:
+                    if not thread.is_interruptible:
+                        continue
+                    if thread.interrupted is None and now_s >= thread.deadline_s:
                         thread.interrupt(thread.call.time_limit.error if thread.call else TimeLimitExceeded, now_s)
-                    elif (
-                        thread.is_interruptible
-                        and thread.interrupted is not None
-                        and now_s - thread.interrupted_s >= ABANDON_S
-                    ):
+                    elif thread.interrupted is not None and now_s - thread.interrupted_s >= ABANDON_S:
                         self._abandon(thread)
             self._is_checking_timeouts = any(
                 thread.is_interruptible and (thread.interrupted is not None or thread.deadline_s < math.inf)

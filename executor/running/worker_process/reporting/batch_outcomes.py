@@ -8,13 +8,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from quorate.executor.retries import as_shared, retry_later_in
-from quorate.executor.running.worker_process.calls import (
-    NO_ARGUMENTS,
-    HandlerCall,
-    Interrupt,
-    InvalidCall,
-    describe_failure,
-)
+from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt, InvalidCall, describe_failure
+from quorate.executor.values.encoding.payload import NO_ARGUMENTS
 from quorate.executor.values.task import Outcome, Status
 
 

@@ -9,8 +9,8 @@ On a timeout or cancellation, an exception called an *interrupt* is raised in th
 *abandoned*: its outcome is sent immediately, and the task is reported again, as *stopped*, if its code ever ends.
 
 Adding a result needs no lock. The buffers are lists that grow at the end and shrink at the front, and each of these
-operations is atomic under the GIL. The node relies on two rules of order: a task's sample arrives no later than its
-number, and a task is reported as abandoned before it is reported as stopped.
+operations is atomic under the GIL. The node relies on two rules of order: a task's sample and cost arrive no later than
+its outcome, and a task is reported as abandoned before it is reported as stopped.
 """
 
 from __future__ import annotations
@@ -23,7 +23,6 @@ from typing import Any
 from quorate.executor.running.ipc.frames import encode_frame
 from quorate.executor.running.ipc.task_fields import ARGUMENTS, HANDLER
 from quorate.executor.running.worker_process.calls import (
-    NO_ARGUMENTS,
     HandlerCall,
     Interrupt,
     UnfinishedWork,
@@ -31,6 +30,7 @@ from quorate.executor.running.worker_process.calls import (
     result_bytes,
 )
 from quorate.executor.running.worker_process.reporting.failure_reports import FailureReports
+from quorate.executor.values.encoding.payload import NO_ARGUMENTS
 from quorate.executor.values.task import Fault, Sample, Status
 
 FLUSH_BYTES = 1_000_000  # callers flush when `unsent_bytes` exceeds this
@@ -50,6 +50,7 @@ class ResultSender:
         ended: The result rows of all other tasks that have ended.
         abandoned: The result rows of abandoned tasks, whose code is still running.
         stopped: The numbers of abandoned tasks whose code has since ended.
+        costs: The corrected costs, by task number.
         unsent_bytes: The approximate size of the unsent results.
     """
 
@@ -59,6 +60,7 @@ class ResultSender:
         self.ended: list[list[Any]] = []
         self.abandoned: list[list[Any]] = []
         self.stopped: list[int] = []
+        self.costs: dict[int, int] = {}
         self.unsent_bytes = 0
         self._socket, self.failures = data, failures
         self._lock = threading.Lock()
@@ -155,7 +157,7 @@ class ResultSender:
             del self.done[: len(numbers)]
             samples = self.samples[:]
             del self.samples[: len(samples)]
-            frames = encode_frame(["done", numbers, samples])
+            frames = self._after_costs(["done", numbers, samples])
         frames = self._send_rows("ended", self.ended, frames)
         self.unsent_bytes = 0
         frames = self._send_rows("abandoned", self.abandoned, frames)
@@ -163,6 +165,11 @@ class ResultSender:
             frames += encode_frame(["stopped", stopped])
         if frames:
             self._socket.sendall(frames)
+
+    def _after_costs(self, message: list[object]) -> bytes:
+        """Encode a message with outcomes, preceded by the costs that were corrected so far."""
+        costs = [encode_frame(["cost", *self.costs.popitem()]) for _ in range(len(self.costs))]
+        return b"".join([*costs, encode_frame(message)])
 
     def _send_rows(self, kind: str, rows: list[list[Any]], frames: bytes) -> bytes:
         """Send and remove all `rows`, as messages of type `kind`, and return the bytes that are still unsent.
@@ -177,6 +184,6 @@ class ResultSender:
                 part.append(row)
                 result = row[2]
                 size_bytes += len(result or b"") + ROW_TEXT_BYTES
-            self._socket.sendall(frames + encode_frame([kind, part]))
+            self._socket.sendall(frames + self._after_costs([kind, part]))
             frames = b""
         return frames

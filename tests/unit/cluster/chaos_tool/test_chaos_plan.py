@@ -37,10 +37,14 @@ def test_the_shortest_run_has_a_fault(seed: int) -> None:
     assert plan_faults(KINDS, seed=seed, length_s=6, nodes=1)
 
 
-def test_an_operator_works_during_all_faults_but_those_that_lose_a_ledger() -> None:
+def test_an_operator_works_during_all_faults_but_those_that_lose_a_ledger_or_time_a_node() -> None:
     plan = plan_faults(KINDS, seed=7, length_s=86_400, nodes=3)
     changed, rolled = ({one.kind for one in plan if one.maintenance is each} for each in Maintenance)
-    assert {kind.name for kind in KINDS} - changed == {"wipe the disk of a node", "rot the disk of a node"}
+    assert {kind.name for kind in KINDS} - changed == {
+        "wipe the disk of a node",
+        "rot the disk of a node",
+        "suspend a client",
+    }
     assert {"cut all nodes apart", "kill the broker"} <= rolled
     assert not {"kill a node", "pause a node"} & rolled
 

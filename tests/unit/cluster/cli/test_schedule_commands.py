@@ -21,6 +21,8 @@ from quorate.cluster.node.schedules.firing_task import task_of
 from quorate.cluster.node.schedules.schedule_state import Firing, Skipped
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable, confirm, fire
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused
@@ -63,20 +65,14 @@ class Node:
         self.ledger = MemoryLedger()
         keys: Any = self.ledger
         nothing: Any = None  # no task is submitted here
-        submits = Submits(
-            "t",
-            keys,
-            nothing,
-            nothing,
-            nothing,
-            handlers={"report": Handler(name="report")},
-            guarantee=Guarantee.AT_LEAST_ONCE,
-            lane_for=nothing,
-            max_backlog_s=nothing,
-            directory=lambda: EMPTY_DIRECTORY,
-            rules=lambda: NO_RULES,
-            writes_task_log=lambda: True,
+        known = KnownHandlers(
+            {"report": Handler(name="report")},
+            lambda: EMPTY_DIRECTORY,
+            lambda: NO_RULES,
+            tuple,
+            Guarantee.AT_LEAST_ONCE,
         )
+        submits = Submits(Routes("t", known, lane_for=nothing, max_backlog_s=nothing), keys, nothing, nothing, nothing)
         self._schedules = Schedules(keys, self.ledger.table, submits)
 
     def reserve(self, count: int, *, timeout_s: float) -> range:

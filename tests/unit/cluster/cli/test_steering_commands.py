@@ -100,6 +100,9 @@ class MemoryNode:
     def reserve(self, count: int, *, timeout_s: float) -> range:
         return range(1, count + 1)
 
+    def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
+        return list(statuses)
+
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         told = ProgressView(done=3, total=10, note="reading")
         known = {
@@ -143,7 +146,7 @@ class MemoryNode:
     def queues(self) -> QueuesView:
         return QueuesView(queues=(QueueView(handler="pdf", waiting=1200),))
 
-    def limits(self) -> LimitsView:
+    def limits(self, **_: object) -> LimitsView:
         return LimitsView(numbers=tuple(one for one in self.changes if one.verb == "set"), history=tuple(self.changes))
 
     def change_limit(self, verb: str, subject: str, value: int | None, *, who: str, timeout_s: float) -> LimitsView:

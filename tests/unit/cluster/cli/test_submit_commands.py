@@ -49,6 +49,9 @@ class MemoryNode:
         self._next += count
         return range(self._next - count, self._next)
 
+    def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
+        return list(statuses)
+
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         return [self.statuses[key] for key in keys]
 
@@ -260,7 +263,9 @@ def test_a_task_file_is_read_however_it_was_saved(
         (b'"handler";"args"\n', "looks like CSV"),
         (b'{"handler": "pay"}\n{"handler": "Zo\xeb"}\n', "is not UTF-8 text (line 2)"),
         (b'[{"handler": "pay"}, 7]', "item 2: expected an object"),
-        pytest.param(b"[" * 10_000, "line 1 is nested deeper than 100", id="nesting"),
+        pytest.param(
+            b'{"handler": "pay", "args": %s}' % (b"[" * 10_000 + b"]" * 10_000), "deeper than 100", id="nesting"
+        ),
     ],
 )
 def test_a_task_file_in_another_format_is_refused_by_name(

@@ -12,7 +12,7 @@ from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.mirror import fill, read
 from quorate.cluster.values import views
 from quorate.cluster.values.schedule import Schedule
-from quorate.cluster.values.task import OutputView
+from quorate.cluster.values.task import OutputView, ProgressView, TaskDescription, TaskStatus
 from quorate.cluster.values.views import (
     AttemptView,
     ChangeView,
@@ -71,13 +71,14 @@ MIRRORED = {
     QueuesView: pb.QueuesResponse,
     UnfinishedPage: pb.UnfinishedResponse,
     RunNowView: pb.RunNowView,
+    TaskStatus: pb.TaskStatus,
 }
 
 
 def compared(kind: type[Any], message: Descriptor) -> set[type[Any]]:
     """Fails where a field is on one side only; all kinds of values that were met."""
     names = {field.name for field in fields(kind)}
-    names |= {"zones"} if "arguments" in names else set()
+    names |= {"zones"} if names & {"arguments", "result"} else set()
     assert names == set(message.fields_by_name), f"{kind.__name__} and {message.name}"
     met = {kind}
     for name, hint in get_type_hints(kind).items():
@@ -93,7 +94,7 @@ def test_values_and_their_messages_have_the_same_fields() -> None:
     for kind, message in MIRRORED.items():
         met |= compared(kind, message.DESCRIPTOR)
     shown = set(filter(is_dataclass, vars(views).values()))
-    assert met == shown | {OutputView, Schedule}, "each view has its message"
+    assert met == shown | {OutputView, ProgressView, Schedule, TaskDescription, TaskStatus}, "each view has its message"
 
 
 def test_a_value_comes_back_as_it_was() -> None:

@@ -122,9 +122,9 @@ def traced_pay(order: int) -> None:
     app.submit(traced_thumbnail, f"{order}.jpg")
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="session")
 def exporter() -> InMemorySpanExporter:
-    """A program has one provider, for good."""
+    """A process can set its provider only once, and a test worker may return to this module after another one."""
     exporter = InMemorySpanExporter()
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))

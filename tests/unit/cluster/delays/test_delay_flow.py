@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.kafka.consuming.truncation import TruncationDetector
-from quorate.cluster.node.delays.delay_flow import DelayFlow, Routes
+from quorate.cluster.node.delays.delay_flow import DelayFlow, Destinations
 from quorate.cluster.node.delays.delay_instructions import Move, Pause, Resume, TierPartition, TierRecord
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed, record_id
@@ -23,7 +23,7 @@ def no_task(_delayed: Delayed) -> str:
 
 @pytest.mark.parametrize("wait_s", [None, 15])
 def test_what_holds_no_task_is_buried_before_it_is_due(wait_s: int | None) -> None:
-    places = Routes(
+    places = Destinations(
         tasks="lane",
         queue=no_task,
         tier=str,
@@ -43,7 +43,7 @@ def test_what_holds_no_task_is_buried_before_it_is_due(wait_s: int | None) -> No
 
 def test_tasks_that_got_the_offsets_of_lost_ones_fire_too() -> None:
     """A new leader's log is five records shorter."""
-    places = Routes(
+    places = Destinations(
         tasks="lane",
         queue=lambda _: QueueId("h"),
         tier=str,
@@ -70,12 +70,12 @@ def test_tasks_that_got_the_offsets_of_lost_ones_fire_too() -> None:
     for move in moves:
         flow.moves_acked(move.records)
     flow.tick(NOW_MS + 3000)
-    assert (flow.to_commit(), flow.tier_partitions()) == ([(after, 12)], [after])
+    assert (flow.to_commit(), list(flow._partitions)) == ([(after, 12)], [after])
 
 
 def test_a_partition_is_resumed_again_until_its_record_comes() -> None:
     """It may be the only one there: no later record would show that it is missing."""
-    places = Routes(
+    places = Destinations(
         tasks="lane",
         queue=lambda _: QueueId("h"),
         tier=str,
@@ -116,7 +116,7 @@ def test_a_return_to_offset_zero_shows_a_new_topic_unless_it_was_requested() -> 
 
 
 def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires() -> None:
-    places = Routes(
+    places = Destinations(
         tasks="tasks",
         queue=lambda _: QueueId("h"),
         tier=str,
@@ -136,7 +136,7 @@ def test_a_replaced_record_is_dropped_but_a_retry_with_the_same_due_time_fires()
 
 
 def test_the_due_tasks_of_a_handler_that_fills_an_index_wait_another_minute() -> None:
-    routes = Routes(
+    routes = Destinations(
         tasks="tasks",
         queue=lambda delayed: QueueId(delayed.value.decode(), priority=delayed.queue),
         tier=str,

@@ -96,7 +96,7 @@ def test_a_dependent_is_neither_dispatched_nor_offered_before_its_last_dependenc
     assert (started(node), node.queues.waiting()) == ([], {})
     assert [(each.reason.cause, each.tasks) for each in node.queues.summary.reasons] == [(Cause.AFTER, 2)]
     node.ledger.mark(*parts_of(2))
-    assert node.queues.has_finished_dependency()
+    assert node.queues.has_news()
     assert bool(only(Reread, node.run(0.2))) == (not cache_bytes)
     assert started(node) == [2]
 

@@ -14,7 +14,8 @@ from quorate.cluster.node.limits.limit_pauses import FOREVER_MS, LimitPauses, pa
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_5
 from quorate.cluster.node.permits.needs import needs_of
-from quorate.cluster.values.configuration.api_roles import Role, needed_role
+from quorate.cluster.rpc.operator_calls import needed_role
+from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.consensus import CommandRefused
 from quorate.consensus.transport.handshake import PROTOCOL_MAX

@@ -121,15 +121,15 @@ def test_a_purge_is_up_to_the_moment_of_the_latest_one_whatever_clocks_say(ledge
     assert ledger.do("purge", "handler:pdf") == [2, 1000]
     ledger.now_ms = 3000
     ledger.do("purge", "lane:cpu-long")
-    assert ledger.table.state.purged_handlers() == {"pdf": 1000}
-    assert ledger.table.state.purged_lanes() == {"cpu-long": 3000}
+    assert ledger.table.state.purge_times(Kind.HANDLER) == {"pdf": 1000}
+    assert ledger.table.state.purge_times(Kind.LANE) == {"cpu-long": 3000}
 
 
 def test_a_source_of_handlers_is_paused_as_a_whole(ledger: Ledger) -> None:
     ledger.do("pause", "source:plugins/thumbs")
-    assert ledger.table.state.paused_sources() == {"plugins/thumbs"}
+    assert ledger.table.state.paused_names(Kind.SOURCE) == {"plugins/thumbs"}
     ledger.do("resume", "source:plugins/thumbs")
-    assert not ledger.table.state.paused_sources()
+    assert not ledger.table.state.paused_names(Kind.SOURCE)
 
 
 def test_a_purge_can_be_forgotten(ledger: Ledger) -> None:
@@ -254,13 +254,21 @@ def test_names_that_look_like_the_old_encodings_mean_only_themselves(ledger: Led
     assert state == ledger.table.state
     assert state.for_executor().handlers == handlers
     assert (totals_of(state), tenants_of(state), drained_nodes(state)) == ({"total:a": 5}, {}, set())
-    assert state.paused_sources() == {"a => b", "n1:7000 (drained node)"}
+    assert state.paused_names(Kind.SOURCE) == {"a => b", "n1:7000 (drained node)"}
     assert {old: one.new for old, one in renames_of(state).items()} == {"x => y": "z" * 200}
 
 
-@pytest.mark.parametrize("subject", ["total:a", "rate:a", "tenant:a", "total:"])
-def test_a_typed_command_clears_what_an_old_command_set(ledger: Ledger, subject: str) -> None:
-    ledger.table.apply(legacy_limits.command(parse_change("set", subject, 1, "ann")), context(1))
+@pytest.mark.parametrize(
+    ("subject", "stored"),
+    [
+        ("total:a", "a (all nodes)"),
+        ("rate:a", "a (a minute, all nodes)"),
+        ("tenant:a", "a (each tenant)"),
+        ("total:", " (all nodes)"),
+    ],
+)
+def test_a_typed_command_clears_what_an_old_command_set(ledger: Ledger, subject: str, stored: str) -> None:
+    ledger.table.apply([legacy_limits.OPCODE, "set", f"handler:{stored}", 1, "ann"], context(1))
     assert list(map(str, ledger.table.state.limits)) == [subject]
     ledger.do("clear", subject)
     assert not ledger.table.state.limits

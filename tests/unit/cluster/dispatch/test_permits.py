@@ -27,7 +27,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Handler, Task
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.running.remote_workers import wire
-from quorate.testing import MemoryClient
+from quorate.testing import MemoryClient, run
 from tests.dispatch.one_node import OneNode, only
 
 pytestmark = pytest.mark.unit
@@ -227,15 +227,45 @@ def test_a_loan_that_arrives_after_a_limit_was_set_does_not_shut_out_older_nodes
 def test_a_permit_is_valid_for_one_run_in_its_own_session() -> None:
     node = limited_node(Limit("pool", concurrency=2))
     node.submit(A, 2)
-    [delivered], permits = granted(node, 2), node.state.permits
+    granted(node, 2)
+    permits = node.state.permits
     first, second = (Task(key, key, 1, "a", b"", lease=1) for key in (1, 2))
-    assert delivered.records.must_claim
+    assert node.state.permits.needs_lease(1)
     assert (permits.may_start(first), permits.may_start(first._replace(lease=2))) == (True, False)
     permits.ran([(1, 0.0)], 0)
     assert (permits.may_start(first), permits.may_start(second)) == (False, True)
     node.ledger.session = 2
     node.run(0.1)
     assert not permits.may_start(second._replace(lease=0))
+
+
+def test_a_refund_shuts_out_older_nodes_also_after_a_snapshot() -> None:
+    ledger, restored, expiry_ms = Ledger(), PermitsTable(), expiry_of(NOW_MS, 60_000)
+    ledger.apply([OPCODE, 1, 1, NOW_MS, [[RATE, 0, [[expiry_ms, 9]], []]], []])
+    before = ledger.table.protocol_min
+    ledger.apply([OPCODE, 1, 2, NOW_MS, [[RATE, 0, [[expiry_ms, -4], [expiry_ms + 1, -7]], []]], []])
+    restored.load(list(ledger.table.freeze()), 1)
+    assert restored.usage(RATE).used(NOW_MS) == 5
+    assert restored.protocol_min == ledger.table.protocol_min > before
+
+
+@pytest.mark.parametrize(("real", "may_refund", "used"), [(2, True, 2), (2, False, 6), (9, False, 9), (99, True, 10)])
+def test_a_cost_is_corrected_after_it_was_spent(real: int, may_refund: bool, used: int) -> None:
+    node = limited_node(TOKENS)
+    node.submit(A, cost=6)
+    granted(node, 1)
+    node.state.permits.ran([(1, 0.0)], node.time[1])
+    granted(node, 0)
+    node.state.permits.correct(1, real, may_refund=may_refund)
+    granted(node, 0)
+    assert node.state.permits.account.table.usage("60:limit:permits-tokens").used(node.time[1]) == used
+
+
+@pytest.mark.parametrize(("cost", "error"), [(1.5, TypeError), (True, TypeError), ("3", TypeError), (-1, ValueError)])
+def test_an_invalid_correction_fails_in_the_handler(cost: Any, error: type[Exception]) -> None:
+    assert run(lambda context: context.correct_cost(0)).cost == 0
+    with pytest.raises(error, match="correct_cost: cost is"):
+        run(lambda context: context.correct_cost(cost))
 
 
 def test_a_full_shared_limit_has_one_place_however_many_tenants_wait() -> None:

@@ -30,7 +30,7 @@ def state_of(*pairs: tuple[str, str]) -> LimitsState:
 def test_renames_are_stored_with_the_limits_and_pause_nothing() -> None:
     state = changed(state_of(("a", "b"), ("a", "c")), parse_change("pause", "source:plugins/x", None, "bob"))
     assert renames_of(state) == {"a": Rename("a", "c", "ann", 1)}, "the later of two concurrent renames wins"
-    assert state.paused_handlers() == frozenset()
+    assert state.paused_names(Kind.HANDLER) == frozenset()
     state = changed(state, change_of(Verb.UNRENAME, "a", "c", 10))
     assert renames_of(state)["a"].new == "b"
 

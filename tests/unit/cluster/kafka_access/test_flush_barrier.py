@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import threading
 from concurrent.futures import Future
 
 import pytest
@@ -51,20 +50,6 @@ def test_a_flush_that_failed_is_no_flush_and_is_begun_anew() -> None:
     assert not flushes.is_over(ticket)
     ledger.begun[1].set_result(None)
     assert flushes.is_over(ticket)
-
-
-def test_whoever_waits_is_woken_by_the_end_of_the_flush_and_gives_up_in_time() -> None:
-    ledger = Ledger()
-    flushes = FlushBarrier(ledger.flush)
-    ticket = flushes.ticket()
-    assert not flushes.wait(ticket, 0.0)
-    assert not flushes.wait(ticket, 0.01)
-    found: list[bool] = []
-    waiting = threading.Thread(target=lambda: found.append(flushes.wait(ticket, 30.0)))
-    waiting.start()
-    ledger.begun[0].set_result(None)
-    waiting.join(30.0)
-    assert found == [True]
 
 
 def test_a_flush_that_ends_at_once_is_over_at_once() -> None:

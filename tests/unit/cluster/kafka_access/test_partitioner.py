@@ -9,8 +9,7 @@ import pytest
 
 from quorate.cluster.kafka.writing.partitioner import KEY_GROUP_SIZE, TASK_KEY_GROUP_SIZE, key_group_size, partition_of
 from quorate.cluster.values.formats.envelope import encode_key
-from quorate.cluster.values.log.legacy_topics import lane_topic
-from quorate.cluster.values.log.topics import LANES, tasks_topic
+from quorate.cluster.values.log.topics import tasks_topic
 
 pytestmark = pytest.mark.unit
 
@@ -29,11 +28,6 @@ def test_keys_at_any_stride_meet_all_partitions_evenly(stride: int, partitions: 
     met = Counter(partition_of(encode_key(1 + n * stride), KEY_GROUP_SIZE, partitions) for n in range(count))
     assert set(met) == set(range(partitions))
     assert max(met.values()) < 1.5 * count / partitions
-
-
-def test_only_tasks_of_long_lanes_are_spread_one_by_one() -> None:
-    alone = {lane for lane in LANES if key_group_size(lane_topic("shop.long", lane, "normal")) == 1}
-    assert alone == {"cpu-long", "io-long"}
 
 
 def test_a_batch_of_consecutive_tasks_reaches_at_most_two_partitions() -> None:

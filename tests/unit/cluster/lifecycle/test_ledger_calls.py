@@ -140,6 +140,12 @@ def test_each_sort_of_answer_becomes_its_event() -> None:
     assert harness.fake_ledger.driver.machine.claims.in_doubt() == {4: ("who knows", 0)}
 
 
+def test_a_mark_that_is_not_due_goes_before_the_next_claim() -> None:
+    harness = Harness()
+    harness.send(MarkClaimed(pairs=[(1, 0)], outcome="done"))
+    assert harness.send(Claim(pairs=[(3, 0)]), MarkClaimed(pairs=[(2, 0)], outcome="done"))[1:] == ["execute", "claim"]
+
+
 def test_marks_are_batched_briefly_after_each_call() -> None:
     harness = Harness()
     assert harness.send(MarkClaimed(pairs=[(1, 0)], outcome="done")) == ["execute"]

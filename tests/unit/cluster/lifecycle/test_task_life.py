@@ -57,6 +57,7 @@ from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Answer, Guarantee, Task
 from tests.dispatch.deliveries import Deliveries
+from tests.life_invariants import check_invariants
 
 pytestmark = pytest.mark.unit
 
@@ -109,7 +110,7 @@ class Flow:
         out: list[Instruction] = []
         for event in events:
             out = self.core.handle(event, self.now)  # type: ignore[arg-type]
-            self.core.check_invariants()
+            check_invariants(self.core)
             self.deliveries.check(event, out, self.core)  # type: ignore[arg-type]
         return out
 

@@ -112,10 +112,3 @@ def test_members_that_are_missing_or_cut_off_are_named(nodes: list[NodeView], ab
     (found,) = diagnose(nodes, [], NOW)
     assert (found.is_wrong, found.about) == (True, about)
     assert re.search(words, found.sentence)
-
-
-def test_a_pending_upgrade_is_wrong_only_if_no_old_node_responds() -> None:
-    upgraded = replace(node("n1", is_leader=True), upgrade_waits_for=("n2:1",))
-    [pending], [stalled] = diagnose([upgraded, node("n2")], [], NOW), diagnose([upgraded], [], NOW)
-    assert (pending.is_wrong, stalled.is_wrong) == (False, True)
-    assert "the upgrade is waiting for n2:1" in stalled.sentence

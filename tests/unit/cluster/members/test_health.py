@@ -98,11 +98,3 @@ def test_status_without_a_key_says_it_and_ends_with_1_when_something_wants_a_loo
     assert "4 tasks are in doubt" in ill.stdout
     told = json.loads(CliRunner().invoke(app, ["status", "--json"]).stdout)
     assert (told["is_well"], told["counts"]["in_doubt"]) == (False, 4)
-
-
-def test_a_pending_upgrade_names_its_nodes_and_is_an_alarm_once_no_old_node_responds() -> None:
-    upgraded, old = replace(node("a", leads=True), upgrade_waits_for=("b:1",)), node("b")
-    assert health([upgraded, old]).is_well
-    assert health([upgraded, old]).sentences[1].startswith("the upgrade is waiting for b (b:1)")
-    assert not health([upgraded]).is_well
-    assert "`quorate member finish-upgrade`" in health([upgraded]).sentences[1]

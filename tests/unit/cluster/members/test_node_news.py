@@ -64,7 +64,6 @@ def test_a_node_with_much_in_hand_tells_of_the_oldest_and_of_the_newest_progress
         b'{"in_hand": ["x"]}',
         b'{"index": [1]}',
         b'{"index": [[["h", "", "io-long", 1]], [], 0, 0]}',
-        b'{"parked": [3]}',
     ],
 )
 def test_strange_words_are_no_news(strange: bytes) -> None:
@@ -84,11 +83,6 @@ def test_counts_that_do_not_fit_are_summed_by_lane() -> None:
     assert sum(one.waiting for one in received) == sum(range(5000))
 
 
-def test_the_news_of_a_version_0_2_node_is_understood() -> None:
-    news = decode_news(b'{"name":"a","handlers":["pdf"],"reads":{"cpu-short.high":[0]},"parked":[{"gone":7},3]}')
-    assert (news.name, news.handlers, news.index.partitions) == ("a", ("pdf",), ())
-    assert [(one.handler, one.waiting) for one in news.index.counts] == [("gone", 7)]
-
-
-def test_a_version_0_2_node_finds_no_partition_to_forward_tasks_to() -> None:
-    assert "reads" not in json.loads(encode_news(NodeNews(handlers=("pdf",), index=IndexSummary(partitions=(0,)))))
+def test_older_nodes_are_reported_in_the_field_that_0_4_uses() -> None:
+    assert json.loads(encode_news(NodeNews(older_than={"0.4": ["a:1"], "0.5": []})))["not_upgraded"] == ["a:1"]
+    assert decode_news(b'{"not_upgraded": []}').older_than == {"0.4": ()}, "it says nothing about 0.5"

@@ -6,9 +6,9 @@ import pytest
 
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
-from quorate.cluster.node.task_status.explanation import TaskFacts, explain
+from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain
 from quorate.cluster.values.log.reasons import Cause, Reason
-from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
+from quorate.cluster.values.task import ProgressView, TaskDescription, TaskState, TaskStatus
 from quorate.cluster.values.views import RunView
 from quorate.executor import Lane, TaskPlace
 from quorate.executor.values.stats import RunningTask
@@ -44,7 +44,8 @@ def run(
 
 def told(state: TaskState, *, status: dict[str, object] | None = None, **facts: object) -> dict[str, str]:
     one = TaskStatus(key=7, state=state, **(status or {}))  # type: ignore[arg-type]
-    values: dict[str, object] = {"handler": "mail", "submitted_ms": NOW - 2 * HOUR, **facts}
+    handler, submitted_ms = facts.pop("handler", "mail"), facts.pop("submitted_ms", NOW - 2 * HOUR)
+    values = {"description": TaskDescription(handler=handler, submitted_ms=submitted_ms), **facts}
     whys = explain(TaskFacts(status=one, now_ms=NOW, **values), utc_offset_s=3600)  # type: ignore[arg-type]
     return {why.code: why.sentence for why in whys}
 

@@ -71,6 +71,7 @@ def test_a_node_that_starts_is_alive_and_not_ready() -> None:
         assert ask(port, "/unknown")[0] == 404
 
 
+@pytest.mark.filterwarnings("ignore:.*(EventLoopPolicy|event_loop_policy).*:DeprecationWarning")  # since Python 3.14
 def test_the_server_keeps_asyncios_loop_when_uvloop_is_installed_and_the_default() -> None:
     class LoopReporter:
         def why_not_ready(self) -> str:

@@ -33,7 +33,8 @@ def test_the_first_key_wins_and_is_confirmed_once_stored(ledger: Driver) -> None
     assert ledger.do(operations.confirm("order:43", 5)) is False
     assert ledger.do(operations.confirm("order:42", 5)) is True
     assert bind(ledger, "order:42", 6, 100) == (5, True)
-    assert list(ledger.machine.bindings.unconfirmed()) == []
+    assert ledger.machine.bindings.get("order:42") == (5, 100, True)
+    assert len(ledger.machine.bindings) == 1
 
 
 def test_a_value_is_free_again_only_when_its_time_is_over_and_its_key_was_executed(ledger: Driver) -> None:

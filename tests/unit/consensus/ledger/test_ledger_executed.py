@@ -7,7 +7,14 @@ import random
 import pytest
 
 from quorate.consensus.ledger.executed import Executed, Outcome
-from quorate.consensus.ledger.packed.sharded_bitmap import SHARD_KEYS, ShardedBitmap, difference, from_ranges, to_list
+from quorate.consensus.ledger.packed.sharded_bitmap import (
+    SHARD_KEYS,
+    ShardedBitmap,
+    difference,
+    from_keys,
+    from_ranges,
+    to_list,
+)
 
 pytestmark = pytest.mark.unit
 
@@ -22,7 +29,7 @@ def test_the_first_outcome_stays() -> None:
     already = executed.mark(from_ranges(bounds(range(3, 8))), Outcome.DONE)
     assert to_list(already) == [3, 4]
     assert [executed.outcome(key) for key in (1, 4, 5, 8)] == [Outcome.DEAD, Outcome.DEAD, Outcome.DONE, None]
-    assert executed.counts() == {
+    assert executed.count_outcomes(range(1, 9)) == {
         Outcome.DONE: 3,
         Outcome.DEAD: 4,
         Outcome.CANCELLED: 0,
@@ -79,7 +86,7 @@ def test_many_keys_are_found_at_once_as_one_by_one() -> None:
         [10**15],
         list(range(SHARD_KEYS - 100, SHARD_KEYS + 100)),
     ):
-        assert keys.found(asked) == {key for key in asked if key in keys}
+        assert set(to_list(keys.common(from_keys(asked)))) == {key for key in asked if key in keys}
 
 
 def test_a_loaded_set_goes_on() -> None:

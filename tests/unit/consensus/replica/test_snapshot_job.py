@@ -12,6 +12,7 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus.config import LedgerConfig
+from quorate.consensus.raft.environment import Environment
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.replica.snapshot_job import LARGE_BYTES, REPLAY_BYTES, RETRY_S, SnapshotJob
 from quorate.consensus.storage.directory import open_storage
@@ -44,16 +45,8 @@ def replica(tmp_path: Path) -> Iterator[Replica]:
     disk = DirectoryDisk(tmp_path)
     storage = open_storage(disk, cluster="c", node=node, founders=(node,), sync=SyncMode.ALWAYS, boot_id="")
     links, now = SocketLinks(node, cluster="c"), 0.0
-    replica = Replica(
-        node=node,
-        storage=storage,
-        links=links,
-        clock=lambda: now,
-        wall=lambda: now,
-        rng=random.Random(1),
-        background=ManualExecutor(),
-        config=LedgerConfig(),
-    )
+    environment = Environment(node=node, links=links, config=LedgerConfig(), clock=lambda: now, rng=random.Random(1))
+    replica = Replica(environment, storage, wall=lambda: now, background=ManualExecutor())
     for tick in count():
         assert tick < 1000
         now = tick * 0.02

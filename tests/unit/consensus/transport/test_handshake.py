@@ -144,7 +144,6 @@ def test_a_trouble_is_said_once_and_again_after_a_while() -> None:
     assert refusals.should_log("b:1", "silent", REPEAT_AFTER_S + 1)
     refusals.forget("b:1")
     assert refusals.should_log("b:1", "rubbish", REPEAT_AFTER_S + 2)
-    assert refusals.problem_count == 7
 
 
 def test_a_thousand_strangers_fill_neither_the_log_nor_the_memory() -> None:

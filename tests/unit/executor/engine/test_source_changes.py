@@ -37,7 +37,7 @@ class World:
         self.outcomes = OutcomeTracker(self.scheduler)
         sources = SourceVersions(FIRST)
         at_least_once = Guarantee.AT_LEAST_ONCE
-        self.changes = SourceChanges(sources, known, self.scheduler, self.outcomes, at_least_once, is_up=lambda: True)
+        self.changes = SourceChanges(sources, known, self.scheduler, self.outcomes, at_least_once, lambda: True)
         self.loaded: dict[int, Source] = {}
         self.sent: list[Send] = []
         self.turn()

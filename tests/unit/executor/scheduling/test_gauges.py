@@ -17,7 +17,7 @@ from quorate.executor.running.system.gauges import Gauges
 pytestmark = pytest.mark.unit
 
 MIB = 1 << 20
-V1_MEMORY = Path("/sys/fs/cgroup/memory")
+HIERARCHIES = (Path("/sys/fs/cgroup/memory"), Path("/sys/fs/cgroup"))  # of cgroup v1, and of v2
 
 
 class Machine:
@@ -118,15 +118,15 @@ def test_a_machine_without_groups_has_its_own_bounds(tmp_path: Path) -> None:
     groups = ControlGroups(tmp_path)
     assert gauges.cores(groups) == len(os.sched_getaffinity(0))
     assert list(groups.memory()) == []
-    assert 0 < Gauges(groups).memory_share(0) < 1
+    assert 0 < Gauges(groups).memory(0).share < 1
 
 
 def test_pages_that_runners_share_and_memory_of_others_do_not_make_a_node_short(unified: Machine) -> None:
     total = psutil.virtual_memory().total
-    assert Gauges(unified.seen()).memory_share(4 * total) < 1, "four runners that share one large model"
+    assert Gauges(unified.seen()).memory(4 * total).share < 1, "four runners that share one large model"
     unified.write("v2", memory__max=100_000 * MIB, memory__current=99_000 * MIB)
-    assert Gauges(unified.seen()).memory_share(0) < 0.5, "a neighbour in the group of a parent"
-    assert Gauges(unified.seen()).memory_share(98_000 * MIB) > 0.9
+    assert Gauges(unified.seen()).memory(0).share < 0.5, "a neighbour in the group of a parent"
+    assert Gauges(unified.seen()).memory(98_000 * MIB).share > 0.9
 
 
 def test_all_processes_of_a_container_count_even_if_they_have_left_the_workers(machine: Machine) -> None:
@@ -158,19 +158,26 @@ def test_the_users_memory_limit_applies_to_the_executors_own_processes(tmp_path:
     assert (used_bytes > 900 * MIB, limit_bytes) == (True, 1_000 * MIB)
 
 
-@pytest.mark.skipif(not os.access(V1_MEMORY, os.W_OK), reason="no control groups of version 1 that the test may make")
-def test_a_real_group_is_found_by_the_process_in_it() -> None:
-    group = V1_MEMORY / f"quorate-test-{os.getpid()}"
+@pytest.mark.parametrize("root", [root for root in HIERARCHIES if os.access(root / "cgroup.procs", os.W_OK)], ids=str)
+def test_a_real_group_is_found_by_the_process_in_it(root: Path) -> None:
+    """A group of cgroup v2 has a memory limit only if its parent enables that controller, which a container may not."""
+    group = root / f"quorate-test-{os.getpid()}"
     group.mkdir()
     try:
-        (group / "memory.limit_in_bytes").write_text(str(300 * MIB))
+        expected = [str(file) for file in group.glob("cpu.pressure")]
+        for limit in (*group.glob("memory.limit_in_bytes"), *group.glob("memory.max")):
+            limit.write_text(str(300 * MIB))
+            expected.append(f", {300 * MIB})")
+        if not expected:
+            pytest.skip(f"a new group in {root} has neither a memory limit nor CPU pressure")
         program = (
             "import os, sys; open(sys.argv[1] + '/cgroup.procs', 'w').write(str(os.getpid()));"
-            "from quorate.executor.running.system.control_groups import ControlGroups; print(*ControlGroups().memory())"
+            "from quorate.executor.running.system.control_groups import ControlGroups; groups = ControlGroups();"
+            "print(*groups.memory(), groups.cpu_pressure_file())"
         )
         said = subprocess.run(
             [sys.executable, "-c", program, group], capture_output=True, text=True, timeout=60, check=True
         )
-        assert f", {300 * MIB})" in said.stdout
+        assert [text for text in expected if text not in said.stdout] == []
     finally:
         group.rmdir()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from typing import Any
 
 import pytest
 from hypothesis import given
@@ -82,7 +83,7 @@ def test_sums_and_quantiles_are_those_of_all_runs_weighed_one_by_one(
         assert statistics.mean_square_s2 == pytest.approx(
             sum(weight * sample.wall_s**2 for weight, sample in twin.rows) / max(1.0, twin.weight())
         )
-        assert statistics.share_above(0.1) * max(1.0, twin.weight()) == pytest.approx(
+        assert share_above(statistics, 0.1) * max(1.0, twin.weight()) == pytest.approx(
             twin.longer_than(0.1), rel=1e-6, abs=1e-9
         )
         p95_s = statistics.quantile_s(0.95)
@@ -123,8 +124,8 @@ def test_what_is_old_fades_by_time_when_runs_are_many_and_by_runs_when_they_are_
     for number in range(200):
         quiet.add([wall(0.001)], 1, 3_000.0 * number)
     # Then half of the past is left in both.
-    assert busy.share_above(0.5) == pytest.approx(5_000 / (5_000 + 10_000 / (2 * math.log(2))), rel=0.02)
-    assert quiet.share_above(0.5) == pytest.approx(500 / (500 + 100 / math.log(2)), rel=0.02)
+    assert share_above(busy, 0.5) == pytest.approx(5_000 / (5_000 + 10_000 / (2 * math.log(2))), rel=0.02)
+    assert share_above(quiet, 0.5) == pytest.approx(500 / (500 + 100 / math.log(2)), rel=0.02)
 
 
 def test_runs_in_bursts_fade_as_fast_as_runs_one_by_one() -> None:
@@ -137,7 +138,7 @@ def test_runs_in_bursts_fade_as_fast_as_runs_one_by_one() -> None:
             bursts.add([wall(0.01)], 1, float(second))
         for part in range(10):
             even.add([wall(0.01)], 1, second + part / 10)
-    assert bursts.share_above(0.5) == pytest.approx(even.share_above(0.5), rel=0.1)
+    assert share_above(bursts, 0.5) == pytest.approx(share_above(even, 0.5), rel=0.1)
 
 
 def test_the_first_run_after_a_pause_does_not_wipe_out_what_was_before() -> None:
@@ -207,3 +208,8 @@ def test_a_batch_without_samples_counts_its_runs_only() -> None:
     statistics = Statistics()
     statistics.add([], 64, 0.0)
     assert (statistics.runs, statistics.samples, statistics.quantile_s(0.95)) == (64, 0, 0.0)
+
+
+def share_above(statistics: Any, edge_s: float) -> float:
+    """Return the fraction of finished runs that took longer than `edge_s`, which must be a bucket edge."""
+    return sum(statistics._histogram[bucket(edge_s) + 1 :]) / max(statistics._weight, statistics._gain)

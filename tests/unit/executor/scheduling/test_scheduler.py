@@ -18,6 +18,7 @@ from quorate.executor.scheduling.pools.upkeep import BUSY_GROWTH_S, RSS_GROWTH_B
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Limits, Sample, Status, Task
+from tests.lanes.accounting import check_counters
 
 pytestmark = pytest.mark.unit
 
@@ -58,7 +59,7 @@ class Desk:
                 elif isinstance(instruction, Send):
                     self.sent[instruction.runner].append(instruction)
         for pool in self.core.pools.values():
-            pool.check_invariants()
+            check_counters(pool)
         self.told += told
         return told
 
@@ -688,7 +689,7 @@ def test_tasks_of_several_batches_go_back_in_any_order() -> None:
     one, other = ([number for number, _ in enumerate(each.tasks, each.first)] for each in sent)
     desk.core.returned(sent[0].runner, [*one[:-1], *other[:-1], one[-1], other[-1]], desk.now)
     for pool in desk.core.pools.values():
-        pool.check_invariants()
+        check_counters(pool)
     assert set(one + other).isdisjoint(desk.core.numbers(sent[0].runner))
 
 

@@ -9,7 +9,7 @@ from quorate.executor.scheduling.capacity.reserve import Arrivals, reserve
 from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
 from quorate.executor.scheduling.pools.instructions import Resize
 from quorate.executor.scheduling.pools.pool import Pool
-from quorate.executor.scheduling.pools.runner_load import Batch, RunnerLoad, RunnerState
+from quorate.executor.scheduling.pools.runner_load import RunnerLoad, RunnerState, SlotBatch
 from quorate.executor.scheduling.pools.sizing import THREADS_MAX, THREADS_MIN, Sizing
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Sample, Task
@@ -36,7 +36,7 @@ def sizing(pool: Pool) -> Sizing:
 def fill(pool: Pool, *, running: int, waiting: int, now: float) -> None:
     queue = HandlerQueue("web", "", alone=False, form=pool.form, lane=Lane.IO_SHORT)
     for number in range(running):
-        batch = Batch(
+        batch = SlotBatch(
             number,
             [Task(number, number, 1, "web", b"")],
             queue,

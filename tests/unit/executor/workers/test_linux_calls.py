@@ -17,8 +17,8 @@ MB = 1 << 20
 @pytest.fixture(params=["as Python has it", "from the C library"])
 def _python(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     if request.param == "from the C library":
-        monkeypatch.delattr(os, "memfd_create")
-        monkeypatch.delattr(os, "pidfd_open")
+        monkeypatch.delattr(os, "memfd_create", raising=False)
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
 
 
 @pytest.mark.usefixtures("_python")

@@ -66,6 +66,13 @@ def test_what_was_said_is_said_again_until_it_was_heard(session: WorkerSession) 
     assert list(session.connected([], 2.0).hello.numbers) == [12]
 
 
+def test_a_corrected_cost_precedes_the_end_of_its_task(session: WorkerSession) -> None:
+    session.corrected([(1, 70), (3, 5)])
+    session.ended([Outcome(1, 11, Status.DONE)])
+    cost, ended, *_ = session.messages(0.5)
+    assert (cost.cost.number, cost.cost.cost, ended.ended.tasks[0].number) == (11, 70, 11)
+
+
 def test_the_hello_names_what_still_runs(session: WorkerSession) -> None:
     assert list(session.connected([], 1.0).hello.numbers) == [11, 12]
 

@@ -7,7 +7,7 @@ A task passes through these stages, in order:
 - It is queued in that node's executor until a worker is free.
 - It runs.
 
-No single component sees every stage, so `Explanations.explain` collects the facts in steps. Each `_with_*` method
+No single component sees every stage, so `TaskInspector.explain` collects the facts in steps. Each `_with_*` method
 returns the facts with more fields filled in.
 
 1. Look up the task's status.
@@ -15,29 +15,28 @@ returns the facts with more fields filled in.
 3. Read the task's earlier runs from the history.
 4. Ask the nodes why they do not start it, and add the pauses and purges that apply to it.
 
-`node/task_status/explanation.py` then turns the facts into sentences.
+`node/task_status/reason_sentences.py` then turns the facts into sentences.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
+from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.dependencies.reports import awaited_by
+from quorate.cluster.node.descriptions import describe, describe_dead, describe_finished
 from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history import TaskHistory
-from quorate.cluster.node.limits.limit_commands import Change
-from quorate.cluster.node.limits.limits_table import LimitsState
-from quorate.cluster.node.members.other_nodes import OtherNodes
-from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.limits.limit_commands import Change, Kind
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.queue_messages import Why
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.node.task_status.explanation import TaskFacts, explain
-from quorate.cluster.node.task_status.last_failure import with_last_failure
+from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
@@ -45,62 +44,45 @@ from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, t
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import deciding
 from quorate.cluster.values.refusals import tenant_digest
-from quorate.cluster.values.task import TaskState
+from quorate.cluster.values.task import TaskDescription, TaskState, TaskStatus
 from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
-from quorate.consensus import KeyService
-from quorate.executor import Executor, Lane
+from quorate.executor import Lane
 
 LONGEST_RUNNING_MAX = 100  # how many of the node's longest-running tasks are searched for one in a given lane
 RUNS_MAX = 50  # runs listed per task, because a task may be retried for months
 CLOCK_SKEW_MS = 60_000  # tolerated between nodes
 UTC_OFFSET_MAX_S = 86_399
-NOT_RUNNING = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING, TaskState.IN_DOUBT)
+MAY_BE_DELAYED = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING)
+NOT_RUNNING = (*MAY_BE_DELAYED, TaskState.IN_DOUBT)
+IN_HISTORY = (TaskState.DONE, TaskState.CANCELLED, TaskState.EXPIRED)
+DESCRIBE_S = 3.0  # the longest search for descriptions
 
 
-class Explanations:
-    """Implements `quorate explain`. Thread-safe.
+@dataclass(eq=False)
+class TaskInspector:
+    """Implements `quorate explain`, and finds the descriptions of tasks. Thread-safe.
 
     Args:
-        name: This node's name.
-        ledger: This node's access to the ledger.
-        executor: Runs this node's tasks.
+        context: The parts that the whole node shares.
         flow: Has the envelopes of the tasks that are dispatched to this node.
         tasks: Looks up the status of tasks.
         delays: Searches the delay topics.
         stored: Searches the task topic.
         history: Searches the finished runs.
         submits: Has the latest count of the cluster's backlog.
-        others: Has the status that each node has recently broadcast.
-        orders: Lists the tasks of each order key (see `_with_order`).
         peers: Asks all nodes why they do not start a task.
-        limits: Returns the operators' current pauses, purges and limits.
-        lane_for: Returns the lane for a handler and a task's `kind`.
         is_discarded: Returns whether an operator has discarded a dead task.
     """
 
-    def __init__(
-        self,
-        name: str,
-        ledger: KeyService,
-        executor: Executor,
-        flow: FlowThread,
-        tasks: NodeTasks,
-        delays: DelayLookup,
-        stored: StoredTasks,
-        history: TaskHistory,
-        submits: Submits,
-        others: OtherNodes,
-        orders: OrderTable,
-        peers: PeerQueries,
-        *,
-        limits: Callable[[], LimitsState],
-        lane_for: Callable[[str, str], Lane],
-        is_discarded: Callable[[int], bool],
-    ) -> None:
-        self._name, self._ledger, self._executor, self._flow = name, ledger, executor, flow
-        self._tasks, self._delays, self._stored, self._history = tasks, delays, stored, history
-        self._submits, self._others, self._limits, self._lane_for = submits, others, limits, lane_for
-        self._orders, self._peers, self._is_discarded = orders, peers, is_discarded
+    context: NodeContext
+    flow: FlowThread
+    tasks: NodeTasks
+    delays: DelayLookup
+    stored: StoredTasks
+    history: TaskHistory
+    submits: Submits
+    peers: PeerQueries
+    is_discarded: Callable[[int], bool]
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
@@ -111,108 +93,109 @@ class Explanations:
                 f"utc_offset_s must be between -{UTC_OFFSET_MAX_S} and {UTC_OFFSET_MAX_S}, not {utc_offset_s}"
             )
         deadline = time.monotonic() + timeout_s
-        [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
-        facts = TaskFacts(
-            status=status, now_ms=time.time_ns() // 1_000_000, has_leader=self._ledger.leader() is not None
-        )
+        [status] = self.tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
+        facts = TaskFacts(status=status, now_ms=wall_clock_ms(), has_leader=self.context.ledger.leader() is not None)
         facts = self._with_dependencies(self._with_record(facts, deadline), deadline)
         runs = self._runs(key, facts.submitted_ms, deadline)
-        if runs and not facts.handler:
-            facts = replace(facts, handler=runs[-1].handler, submitted_ms=runs[-1].submitted_ms)
+        if status.state is TaskState.DEAD:
+            facts = replace(facts, description=self._describe_dead([key], deadline).get(key))
+        if runs and facts.description is None:
+            facts = replace(facts, description=describe_finished(runs[-1]))
         facts = self._with_rules(replace(facts, runs=runs))
-        # The status says "running" even while the task is still queued in the executor.
-        is_queued_in_executor = facts.in_executor is not None and facts.in_executor.running_s is None
-        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._name)
+        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self.context.settings.name)
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(
-            (node.api for node in self._others.news() if runs_elsewhere and node.name == status.node), ""
+            (node.api for node in self.context.others.news() if runs_elsewhere and node.name == status.node), ""
         )
-        view = ExplainView(
-            key=key,
-            state=TaskState.WAITING.value if is_queued_in_executor else status.state.value,
-            handler=facts.handler,
-            submitted_ms=facts.submitted_ms,
-            whys=explain(facts, utc_offset_s),
-            runs=runs,
-            ask=running_node_api,
-        )
-        return with_last_failure(view, status, facts.envelope)
+        return replace(explain_view(facts, utc_offset_s), ask=running_node_api)
+
+    def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
+        """Return the statuses with the descriptions that were found in time."""
+        deadline, found = time.monotonic() + min(timeout_s, DESCRIBE_S), dict[int, TaskDescription]()
+
+        def missing(*states: TaskState) -> list[int]:
+            return [one.key for one in statuses if one.state in states and one.key not in found]
+
+        for key in missing(TaskState.RUNNING):
+            if (envelope := self.flow.envelope(key)) and (origin := self.flow.origin(key)):
+                found[key] = describe(envelope, origin.queue.priority)
+        with suppress(Unavailable):
+            found |= self._describe_dead(missing(TaskState.DEAD), deadline)
+            for key, record in self.delays.records(missing(*MAY_BE_DELAYED), seconds_left(deadline) / 2)[0].items():
+                with suppress(RecordError):
+                    found[key] = describe(decode_envelope(record.value), record.queue)
+            if keys := set(missing(TaskState.RUNNING, *NOT_RUNNING)):
+                wanted = {one.key: _failed_attempts(one) for one in statuses if one.key in keys}
+                stored, _ = self.stored.find(wanted, seconds_left(deadline))
+                found |= {key: describe(envelope, queue.priority) for key, (queue, envelope) in stored.items()}
+            cursor = ""
+            while (finished := tuple(missing(*IN_HISTORY))) and time.monotonic() < deadline:
+                chosen = TaskFilter(keys=finished)
+                page = self.history.page(chosen, cursor=cursor, limit=len(finished), timeout_s=seconds_left(deadline))
+                found |= {run.key: one for run in page.runs if (one := describe_finished(run))}
+                if not (cursor := page.cursor):
+                    break
+        return [replace(one, description=found.get(one.key)) for one in statuses]
+
+    def _describe_dead(self, keys: Sequence[int], deadline: float) -> dict[int, TaskDescription]:
+        found: dict[int, TaskDescription] = {}
+        for key, dead in self.tasks.dead_records(keys, deadline).items() if keys else ():
+            with suppress(RecordError):
+                found[key] = describe_dead(decode_envelope(dead.value), dead)
+        return found
 
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
-        envelope, origin = self._flow.envelope(status.key), self._flow.origin(status.key)
+        envelope, origin = self.flow.envelope(status.key), self.flow.origin(status.key)
         if envelope is None or origin is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
-        facts = self._with_backlog(replace(facts, tenant=origin.queue.tenant), envelope)
+        facts = self._with_backlog(facts, origin.queue, envelope)
         place = None
         if status.state is TaskState.RUNNING:
             # `place` only reads: it returns the task's place in the executor, which is either queued or running.
-            place = self._executor.place(status.key, envelope.handler, envelope.kind)
+            place = self.context.executor.place(status.key, envelope.handler, envelope.kind)
         is_running = place is not None and place.running_s is not None
-        reasons = () if is_running else deciding([self._flow.reasons(origin.queue, status.key)])
+        reasons = () if is_running else deciding([self.flow.reasons(origin.queue, status.key)])
         return replace(facts, in_executor=place, reasons=reasons)
 
     def _with_record_from_kafka(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Search Kafka for the task's record, and add the facts from it."""
         status = facts.status
         # A record moves from a delay topic to the task topic. Search in that order, so that it is not missed in both.
-        due_ms, delayed_envelope = self._find_delayed(status.key, deadline)
-        if delayed_envelope is not None:
-            facts = replace(
-                facts,
-                handler=delayed_envelope.handler,
-                submitted_ms=delayed_envelope.submitted_ms,
-                envelope=delayed_envelope,
-                tenant=tenant_of(delayed_envelope.options),
-            )
+        delayed = self.delays.records({status.key}, seconds_left(deadline) / 2)[0].get(status.key)
+        due_ms = 0
+        if delayed is not None:
+            with suppress(RecordError):
+                facts = _with_envelope(facts, decode_envelope(delayed.value), delayed.queue)
+                due_ms = delayed.due_ms
         if status.due_ms > facts.now_ms:  # not due, so there is no need to search the task topic
             return facts
-        # Each retry has its own record, and `Envelope.after` is a count: 2 means "run after 2 failed attempts".
-        failed_attempts = status.attempt if status.state is TaskState.RETRYING else 0
         try:
-            found, is_complete = self._stored.find({status.key: failed_attempts}, max(0.1, deadline - time.monotonic()))
+            found, is_complete = self.stored.find({status.key: _failed_attempts(status)}, seconds_left(deadline))
         except Unavailable:
             return replace(facts, is_search_complete=False)
         stored = found.get(status.key)
-        if stored is None or (delayed_envelope is not None and stored.envelope.after < delayed_envelope.after):
+        if stored is None or (facts.envelope is not None and stored.envelope.after < facts.envelope.after):
             # The task topic has no record of this attempt. If a delay topic has one that is already due, that record
             # should have been moved by now, so it is overdue.
-            return replace(
-                facts,
-                is_search_complete=is_complete,
-                overdue_ms=due_ms if is_complete and due_ms <= facts.now_ms else 0,
-            )
+            overdue_ms = due_ms if is_complete and due_ms <= facts.now_ms else 0
+            return replace(facts, is_search_complete=is_complete, overdue_ms=overdue_ms)
         queue, envelope = stored
         facts = self._with_order(facts, envelope.order, deadline)
-        facts = self._with_backlog(replace(facts, tenant=queue.tenant), envelope)
+        facts = self._with_backlog(facts, queue, envelope)
         return self._with_reasons(facts, queue, deadline)
 
     def _with_reasons(self, facts: TaskFacts, queue: QueueId, deadline: float) -> TaskFacts:
         """Add the reasons that the nodes have recorded for a queued task."""
-        replies = self._peers.ask(Why(queue, facts.status.key), max(0.1, deadline - time.monotonic()) / 2)
+        replies = self.peers.ask(Why(queue, facts.status.key), seconds_left(deadline) / 2)
         return replace(facts, reasons=deciding(reply.reasons for reply in replies.values()))
 
-    def _find_delayed(self, key: int, deadline: float) -> tuple[int, Envelope | None]:
-        """Return the due time and the envelope of a task's newest record in the delay topics, or 0 and None."""
-        records, _ = self._delays.records({key}, max(0.1, deadline - time.monotonic()) / 2)
-        if (record := records.get(key)) is not None:
-            with suppress(RecordError):
-                return record.due_ms, decode_envelope(record.value)
-        return 0, None
-
-    def _with_backlog(self, facts: TaskFacts, envelope: Envelope) -> TaskFacts:
+    def _with_backlog(self, facts: TaskFacts, queue: QueueId, envelope: Envelope) -> TaskFacts:
         """Add the task's record, its lane and that lane's backlog."""
-        handler = envelope.handler
-        lane = self._lane_for(handler, envelope.kind).value
-        return replace(
-            facts,
-            handler=handler,
-            submitted_ms=envelope.submitted_ms,
-            envelope=envelope,
-            lane=lane,
-            backlog=self._submits.backlog(lane),
-        )
+        lane = self.context.labels.lane_for(envelope.handler, envelope.kind).value
+        facts = _with_envelope(facts, envelope, queue.priority)
+        return replace(facts, tenant=queue.tenant, lane=lane, backlog=self.submits.backlog(lane))
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
         """If the task waits for earlier tasks, add their number and the first one's status.
@@ -220,47 +203,52 @@ class Explanations:
         Tasks that were submitted with the same `order_key` run one at a time. `order` is the hash of that option.
         """
         # `_orders` lists task 12 as -12 until the task's record is confirmed to be in Kafka. Count such tasks too.
-        unfinished = [abs(task_id) for task_id in self._orders.keys_of(order).unfinished(self._ledger.executed)]
-        if (burst := self._orders.bursts.get(facts.status.key)) is not None and not burst.is_closed:
+        unfinished = [
+            abs(task_id) for task_id in self.context.orders.keys_of(order).unfinished(self.context.ledger.executed)
+        ]
+        if (burst := self.context.orders.bursts.get(facts.status.key)) is not None and not burst.is_closed:
             unfinished.append(facts.status.key)  # a debounced task is listed only when its turn has come
         if facts.status.key not in unfinished[1:]:
             return facts
-        [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=max(0.1, deadline - time.monotonic()))
+        [first] = self.tasks.status(unfinished[:1], with_result=False, timeout_s=seconds_left(deadline))
         return replace(facts, waits_for=first, predecessors=unfinished.index(facts.status.key))
 
     def _with_dependencies(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """If the task waits for its dependencies, add the first of them. Busy workers and limits do not matter yet."""
-        if facts.envelope is None or (awaited := awaited_by(facts.envelope, self._ledger, self._is_discarded)) is None:
+        awaited = None if facts.envelope is None else awaited_by(facts.envelope, self.context.ledger, self.is_discarded)
+        if awaited is None:
             return facts
-        left_s = max(0.1, deadline - time.monotonic())
-        statuses = self._tasks.status(awaited.keys, with_result=False, timeout_s=left_s / 4)
+        left_s = seconds_left(deadline)
+        statuses = self.tasks.status(awaited.keys, with_result=False, timeout_s=left_s / 4)
         unseen = {one.key: 0 for one in statuses if one.state is TaskState.WAITING and not (one.attempt or one.error)}
         unsubmitted: list[int] = []
         with suppress(Unavailable):
-            found, is_complete = self._stored.find(unseen, left_s / 3) if unseen else ({}, False)
-            unsubmitted = [key for key in unseen if is_complete and key not in found and not self._ledger.outcome(key)]
+            found, is_complete = self.stored.find(unseen, left_s / 3) if unseen else ({}, False)
+            unsubmitted = [
+                key for key in unseen if is_complete and key not in found and not self.context.ledger.outcome(key)
+            ]
         return replace(facts, awaited=awaited._replace(statuses=statuses, unsubmitted=unsubmitted), reasons=())
 
     def _with_rules(self, facts: TaskFacts) -> TaskFacts:
         """Add the pauses and purges that apply to the task, and the longest-running task in its lane on this node."""
-        limits, handler, key = self._limits(), facts.handler, facts.status.key
-        lane = Lane(facts.lane) if facts.lane else self._lane_for(handler, "")
-        tenants = {*limits.paused_tenants(), *limits.purged_tenants()}
+        limits, handler, key = self.context.limits.state(), facts.handler, facts.status.key
+        lane = Lane(facts.lane) if facts.lane else self.context.labels.lane_for(handler, "")
+        tenants = {*limits.paused_names(Kind.TENANT), *limits.purge_times(Kind.TENANT)}
         own_tenant = [f"tenant:{name}" for name in tenants if tenant_digest(name) == facts.tenant]
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
         place = facts.in_executor
-        if place is None and facts.envelope is not None and handler in self._executor.handlers:
-            place = self._executor.place(key, handler, facts.envelope.kind)  # it has the lane even without the task
+        if place is None and facts.envelope is not None and handler in self.context.executor.handlers:
+            place = self.context.executor.place(key, handler, facts.envelope.kind)  # has the lane even without the task
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
-        doubt = self._ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
+        doubt = self.context.ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,
             paused=_commands_about(limits.paused.values(), subjects),
             purged=_commands_about(limits.purged.values(), subjects),
-            is_handler_known=handler in self._executor.handlers or self._others.directory().has(handler),
+            is_handler_known=handler in self.context.executor.handlers or self.context.others.directory().has(handler),
             longest_running=next(
-                (task for task in self._executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
+                (task for task in self.context.executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
             ),
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
         )
@@ -273,7 +261,7 @@ class Explanations:
         run_filter = TaskFilter(keys=(key,))
         try:
             if not submitted_ms:
-                newest = self._history.page(
+                newest = self.history.page(
                     run_filter, cursor="", limit=1, timeout_s=max(0.5, deadline - time.monotonic())
                 )
                 if not newest.runs or not newest.cursor:
@@ -281,9 +269,19 @@ class Explanations:
                 submitted_ms = newest.runs[0].submitted_ms
             run_filter = replace(run_filter, since_ms=max(0, submitted_ms - CLOCK_SKEW_MS))
             left_s = max(0.5, deadline - time.monotonic())
-            return self._history.page(run_filter, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
+            return self.history.page(run_filter, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
         except Unavailable:
             return ()
+
+
+def _with_envelope(facts: TaskFacts, envelope: Envelope, priority: str) -> TaskFacts:
+    description = describe(envelope, priority)
+    return replace(facts, envelope=envelope, description=description, tenant=tenant_of(envelope.options))
+
+
+def _failed_attempts(status: TaskStatus) -> int:
+    """Return the `Envelope.after` of the task's newest record. Each retry has a record of its own."""
+    return status.attempt if status.state is TaskState.RETRYING else 0
 
 
 def _commands_about(changes: Collection[Change], subjects: Collection[str]) -> list[Change]:

@@ -25,7 +25,7 @@ class _Wait:
     deadline: float
 
 
-class Waiters:
+class FinishWaits:
     """Thread-safe. `executed` returns for each key whether its task has finished. `is_closing` ends all waits."""
 
     def __init__(

@@ -1,55 +1,43 @@
 """Counts the cluster's unfinished tasks, so that this node can refuse new ones when the backlog is too large.
 
 No node sees the whole backlog. Each one regularly broadcasts a status (`NodeNews`) with the unfinished tasks in its own
-Kafka partitions. The Raft leader's status also has the number of delayed tasks. `Backlog` adds up these statuses and
+Kafka partitions. The Raft leader's status also has the number of delayed tasks. `BacklogTracker` adds up these statuses and
 passes the result to `Submits`, which accepts or refuses new tasks.
 """
 
 from __future__ import annotations
 
-import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, ClusterBacklog, NodeLoad
 from quorate.cluster.node.members.node_news import NodeNews
-from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.queues.queue_counts import QueueCounter
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.views import QueuesView
 
 
-class Backlog:
+class BacklogTracker:
     """This node's latest count of the cluster's backlog.
 
     The housekeeping thread calls `count`, and any thread may call `queues`.
 
     Args:
+        context: The parts that the whole node shares.
         submits: Receives each count.
-        others: Knows the other nodes' handlers.
-        local_handlers: This node's handlers.
-        limits: The operators' limits and pauses.
-        lane_for: Returns the current lane of the tasks with a given handler and `kind` option.
         partition_count: Returns the number of partitions of the task topic, or 0 if it is unknown.
     """
 
-    def __init__(
-        self,
-        submits: Submits,
-        others: OtherNodes,
-        *,
-        local_handlers: Collection[str],
-        limits: LimitsInForce,
-        lane_for: Callable[[str, str], str],
-        partition_count: Callable[[], int],
-    ) -> None:
+    def __init__(self, context: NodeContext, submits: Submits, partition_count: Callable[[], int]) -> None:
         self._submits = submits
-        self._limits = limits
+        self._limits = context.limits
         self._partition_count = partition_count
         # The last count and its statuses share one attribute, so that another thread always reads a matching pair.
         self._latest: tuple[ClusterBacklog, Sequence[NodeNews]] = ClusterBacklog(), ()
-        self._counter = BacklogCounter(lane_for, lambda name: name in local_handlers or others.directory().has(name))
+        local, others = context.executor.handlers, context.others.directory
+        self._counter = BacklogCounter(context.labels.lane_for, lambda name: name in local or others().has(name))
         # The last reported number of delayed tasks, and when it was seen. It is kept during a change of leader.
         self.delayed, self._delayed_at_ms = 0, 0
 
@@ -58,7 +46,7 @@ class Backlog:
 
         `statuses` must be ordered newest first: if two of them report the same partition, the first one is used.
         """
-        now_ms = int(time.time() * 1000)
+        now_ms = wall_clock_ms()
         delayed = next((status.delayed for status in statuses if status.delayed is not None), None)
         if delayed is not None:
             self.delayed, self._delayed_at_ms = delayed, now_ms
@@ -77,4 +65,4 @@ class Backlog:
     def queues(self) -> QueuesView:
         """Return the waiting and running tasks by handler, as of the last `count`."""
         backlog, statuses = self._latest
-        return QueueCounter(backlog, statuses, int(time.time() * 1000)).view()
+        return QueueCounter(backlog, statuses, wall_clock_ms()).view()

@@ -16,12 +16,13 @@ from datetime import UTC, datetime, timedelta, timezone
 from quorate.cluster.node.dependencies.reports import Awaited, awaited_sentence
 from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
+from quorate.cluster.node.retries.retry_record import last_error, last_traceback
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.log.reasons import Cause, Reason
-from quorate.cluster.values.task import TaskState, TaskStatus
+from quorate.cluster.values.task import TaskDescription, TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
-from quorate.cluster.values.views import RunView, WhyView
+from quorate.cluster.values.views import ExplainView, RunView, WhyView
 from quorate.executor import TaskPlace
 from quorate.executor.internal_api import RunningTask
 
@@ -40,8 +41,8 @@ class TaskFacts:
     """What the responding node knows about one task.
 
     Attributes:
-        handler: Empty if the task's record was not found.
         envelope: The content of an unfinished task's Kafka record, if it was found.
+        description: The task's description, if it was found.
         overdue_ms: The time at which the task became due, if it is nevertheless still in a delay tier. Otherwise 0.
         lane: The lane in which it waits, or "" if unknown.
         paused: The operators' commands that have paused its handler, lane or tenant.
@@ -62,11 +63,10 @@ class TaskFacts:
 
     status: TaskStatus
     now_ms: int
-    handler: str = ""
     envelope: Envelope | None = None
+    description: TaskDescription | None = None
     overdue_ms: int = 0
     lane: str = ""
-    submitted_ms: int = 0
     paused: Sequence[Change] = ()
     purged: Sequence[Change] = ()
     is_handler_known: bool = True
@@ -83,10 +83,40 @@ class TaskFacts:
     predecessors: int = 0
     awaited: Awaited | None = None
 
+    @property
+    def handler(self) -> str:
+        return "" if self.description is None else self.description.handler
+
+    @property
+    def submitted_ms(self) -> int:
+        return 0 if self.description is None else self.description.submitted_ms
+
 
 def explain(facts: TaskFacts, utc_offset_s: int) -> tuple[WhyView, ...]:
     """Return the explanation, with times shown in the zone that is `utc_offset_s` east of UTC."""
     return tuple(WhyView(code=code, sentence=sentence) for code, sentence in _Explainer(facts, utc_offset_s).all())
+
+
+def explain_view(facts: TaskFacts, utc_offset_s: int) -> ExplainView:
+    """Return the explanation together with the task's description, runs, arguments and last error."""
+    status, envelope = facts.status, facts.envelope
+    error, traceback = ("", "") if envelope is None else (last_error(envelope), last_traceback(envelope))
+    if status.state is TaskState.DEAD:
+        error, _, traceback = status.full_error.partition("\n")
+    # The status says "running" even while the task is still queued in the executor.
+    is_queued = facts.in_executor is not None and facts.in_executor.running_s is None
+    return ExplainView(
+        key=status.key,
+        state=(TaskState.WAITING if is_queued else status.state).value,
+        handler=facts.handler,
+        submitted_ms=facts.submitted_ms,
+        whys=explain(facts, utc_offset_s),
+        runs=tuple(facts.runs),
+        error=error,
+        traceback=traceback,
+        arguments=None if envelope is None or status.state is TaskState.DEAD else envelope.arguments,
+        description=facts.description,
+    )
 
 
 class _Explainer:
@@ -108,12 +138,8 @@ class _Explainer:
             case TaskState.CANCELLED:
                 yield from self._cancelled()
             case TaskState.EXPIRED:
-                yield (
-                    "expired",
-                    "the task expired"
-                    + self._last_run_text(RunState.EXPIRED)
-                    + " before it could start, and will not run",
-                )
+                when = self._last_run_text(RunState.EXPIRED)
+                yield "expired", f"the task expired{when} before it could start, and will not run"
             case TaskState.IN_DOUBT:
                 since = f" since {self._format_time(facts.in_doubt_since_ms)}" if facts.in_doubt_since_ms else ""
                 yield (
@@ -239,19 +265,12 @@ class _Explainer:
         if in_executor is None:
             yield "running", f"the task is running or queued {where}"
         elif in_executor.running_s is not None:
-            progress = status.progress
-            progress_text = (
-                f"; progress: {progress.done:g}"
-                + (f" of {progress.total:g}" if progress.total else "")
-                + f" {progress.note}"
-                if progress
-                else ""
-            )
             process = f" in process {in_executor.pid}" if in_executor.pid else ""
-            yield (
-                "running",
-                f"the task has been running {where}{process} for {_duration(in_executor.running_s)}{progress_text.rstrip()}",
-            )
+            text = f"the task has been running {where}{process} for {_duration(in_executor.running_s)}"
+            if progress := status.progress:
+                total = f" of {progress.total:g}" if progress.total else ""
+                text += f"; progress: {progress.done:g}{total} {progress.note}".rstrip()
+            yield "running", text
         else:
             yield from self._all_obstacles(f"the task is queued {where}") or [
                 ("between", f"the task is {where}, and waits for a reply from its worker, the ledger or Kafka")
@@ -280,10 +299,8 @@ class _Explainer:
         if purge is None:
             yield "cancelled", "the task was cancelled" + self._last_run_text(RunState.CANCELLED)
         else:
-            yield (
-                "purged",
-                f"{purge.who} purged {purge.subject} at {self._format_time(purge.at_ms)}, before the task ran",
-            )
+            when = self._format_time(purge.at_ms)
+            yield "purged", f"{purge.who} purged {purge.subject} at {when}, before the task ran"
 
     def _last_run_text(self, *states: RunState) -> str:
         """Return " at TIME on NODE after DURATION" for the newest run in one of these states, or ""."""

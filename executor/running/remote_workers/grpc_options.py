@@ -1,4 +1,4 @@
-"""The gRPC options that detect dead connections, shared by remote workers, clients and the servers they connect to.
+"""The gRPC options that remote workers, clients and the servers they connect to have in common.
 
 A NAT or firewall drops an idle connection without telling either end. Pings keep it in use, and replace it if it is lost.
 """
@@ -7,15 +7,22 @@ from __future__ import annotations
 
 PING_EVERY_MS = 10_000  # of silence; with the timeout, this is less than a client's default deadline of 30 s
 PING_TIMEOUT_MS = 10_000
+MESSAGE_BYTES_MAX = 16 * 1024 * 1024
+_SIZES = (("grpc.max_receive_message_length", MESSAGE_BYTES_MAX), ("grpc.max_send_message_length", MESSAGE_BYTES_MAX))
 
-CLIENT_KEEPALIVE = (
+CLIENT_OPTIONS = (
+    *_SIZES,
+    ("grpc.enable_http_proxy", 0),  # nodes are addressed directly
     ("grpc.keepalive_time_ms", PING_EVERY_MS),
     ("grpc.keepalive_timeout_ms", PING_TIMEOUT_MS),
     ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),  # some gRPC versions apply this one to keepalive pings instead
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.max_pings_without_data", 0),  # no limit
 )
-SERVER_KEEPALIVE = (  # by default, a server disconnects a client that pings this often
+SERVER_OPTIONS = (
+    *_SIZES,
+    ("grpc.so_reuseport", 0),  # two nodes on one port must fail, not share it
+    # By default, a server disconnects a client that pings this often.
     ("grpc.keepalive_permit_without_calls", 1),
     ("grpc.http2.min_ping_interval_without_data_ms", PING_EVERY_MS // 2),
 )

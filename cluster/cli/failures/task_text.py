@@ -1,0 +1,59 @@
+"""The options and the output that the commands which show tasks share."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from functools import partial
+from typing import Annotated, Any
+
+import typer
+from rich.console import Console
+from rich.progress import BarColumn, Progress, TextColumn
+
+from quorate.cluster.cli.outcome import local_time
+from quorate.cluster.values.task import TaskDescription
+from quorate.cluster.values.views import DeadView, DoubtView, ExplainView, RunView, UnfinishedView
+from quorate.executor import PayloadError, decode_arguments
+
+ARGS_HELP = "Arguments for the handler: a JSON list (positional) or object (keyword)."
+ArgsOption = Annotated[str, typer.Option("--args", help=ARGS_HELP)]
+TenantOption = Annotated[str, typer.Option("--tenant", metavar="ID", help="Only tasks of this tenant.")]
+
+
+def options_text(description: TaskDescription | None) -> str:
+    """Return the options that differ from their defaults, such as "priority=high tenant=acme"."""
+    options = {} if description is None else description.options
+    return " ".join(
+        f"{name.removesuffix('_ms')}={local_time(int(value)) if name.endswith('_ms') else value}"
+        for name, value in options.items()
+    )
+
+
+def label(handler: str, kind: str, description: TaskDescription | RunView | None) -> str:
+    """Return the handler's column of a table, such as "report large (acme)"."""
+    tenant = description.tenant if description else ""
+    return " ".join(filter(None, (handler, kind, tenant and f"({tenant})")))
+
+
+@contextmanager
+def search_progress() -> Iterator[Callable[..., None]]:
+    """Show a progress bar until the search ends, and yield the function that sets its `total` and `completed`."""
+    with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
+        yield partial(progress.update, progress.add_task("searching", total=None))
+
+
+def as_json(task: DeadView | DoubtView | ExplainView | UnfinishedView) -> dict[str, Any]:
+    return asdict(task) | {"arguments": decoded_arguments(task.arguments)}
+
+
+def decoded_arguments(encoded: bytes | None) -> Any:
+    """Decode stored arguments for display. Return an explanatory string if they are unreadable."""
+    if encoded is None:
+        return None
+    try:
+        args, kwargs = decode_arguments(encoded)
+    except PayloadError as unreadable:
+        return f"unreadable: {unreadable}"
+    return {"args": list(args), "kwargs": kwargs}
