@@ -36,7 +36,7 @@ from quorate.cluster.values.log.topics import delay_group, delay_topics
 
 FETCH_RECORDS_MAX = 1000
 KAFKA_TIMEOUT_S = 1.0
-OPEN_TIMEOUT_MAX_S = 8.0  # the wait for the committed offsets doubles up to this, for slow connections
+KAFKA_TIMEOUT_MAX_S = 8.0  # each failed request doubles the timeout of the next up to this, for slow or large brokers
 REFRESH_EVERY_S = 60.0  # how often partitions are counted, since an operator may add partitions
 RETRY_S = 0.5
 COMMIT_TIMEOUT_S = 10.0  # after this, a commit counts as lost
@@ -79,7 +79,7 @@ class TierConsumer:
         self.counts: dict[str, int] = {}
         self._assigned: set[PartitionId] = set()
         self._unopened: set[PartitionId] = set()  # assigned, but the committed offset is not known yet
-        self._open_timeout_s = KAFKA_TIMEOUT_S
+        self._open_timeout_s = self._list_timeout_s = KAFKA_TIMEOUT_S
         self._offsets: dict[PartitionId, TopicPartition] = {}  # the latest offsets given to `store`
         self._unconfirmed: set[PartitionId] = set()  # the partitions whose stored offset Kafka has not confirmed
         # The earliest monotonic time at which each action is next taken.
@@ -95,9 +95,10 @@ class TierConsumer:
         if time.monotonic() < self._refresh_at:
             return False
         try:
-            found = self._consumer.list_topics(timeout=KAFKA_TIMEOUT_S).topics
+            found = self._consumer.list_topics(timeout=self._list_timeout_s).topics
         except KafkaException:
             found = {}
+        self._list_timeout_s = KAFKA_TIMEOUT_S if found else min(2 * self._list_timeout_s, KAFKA_TIMEOUT_MAX_S)
         known = {name: len(found[name].partitions) for name in self._topics if name in found and found[name].partitions}
         before, self.counts = self.counts, self.counts | known
         self._refresh_at = time.monotonic() + (REFRESH_EVERY_S if len(self.counts) == len(self._topics) else RETRY_S)
@@ -119,7 +120,7 @@ class TierConsumer:
             commits = self._consumer.committed(request, timeout=self._open_timeout_s)
         except KafkaException as error:
             self._open_at = time.monotonic() + self._open_timeout_s
-            self._open_timeout_s = min(2 * self._open_timeout_s, OPEN_TIMEOUT_MAX_S)
+            self._open_timeout_s = min(2 * self._open_timeout_s, KAFKA_TIMEOUT_MAX_S)
             return self.errors.add(error.args[0])
         starts = []
         for commit in commits:

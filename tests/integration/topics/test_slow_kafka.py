@@ -1,5 +1,7 @@
 """A broker that is slow to return metadata, because it is distant, busy or large, is not treated as unavailable."""
 
+from contextlib import closing
+
 import pytest
 
 from quorate.cluster.chaos.injection.network import PROXY_HOST, Direction, Network
@@ -10,10 +12,13 @@ from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topic
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.delays.tier_consumer import TierConsumer
+from quorate.cluster.values.log.topics import delay_topics
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
-TOPIC = "slow.dead"
+PREFIX = "slow"
+TOPIC = f"{PREFIX}.dead"
 WITHIN_S = 40.0
 
 
@@ -23,9 +28,9 @@ def ways(kafka_parts, tmp_path_factory):
     broker = DevBroker(tmp_path_factory.mktemp("slow"), listeners={"FAR": "PLAINTEXT"}, listeners_dialled_at=PROXY_HOST)
     far, [peer] = broker.address_of("FAR"), free_addresses(1)
     try:
-        ensure_topics(broker.start(), [TOPIC], timeout_s=WITHIN_S)
+        ensure_topics(broker.start(), [TOPIC, *delay_topics(PREFIX)], timeout_s=WITHIN_S)
         with Network({"node": peer}, {"node": [far]}) as network:
-            network.disrupt(["node"], Direction.FROM_KAFKA, Rule(delay_s=0.6))
+            network.disrupt(["node"], Direction.FROM_KAFKA, Rule(delay_s=1.2))
             yield broker.bootstrap, far
     finally:
         broker.stop()
@@ -50,3 +55,10 @@ def test_records_are_deleted_with_a_slow_broker(ways):
         return topic.begins(WITHIN_S) == ends
 
     until(is_deleted, "the record is deleted", WITHIN_S)
+
+
+def test_the_partitions_of_delayed_tasks_are_found_with_a_slow_broker(ways):
+    _, far = ways
+    with closing(TierConsumer(far, PREFIX, "test")) as consumer:
+        until(consumer.refresh_counts, "the partitions are counted", WITHIN_S)
+        assert consumer.counts.keys() == set(delay_topics(PREFIX))
