@@ -19,6 +19,7 @@ from typing import Any
 
 import psutil
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
 from quorate.cluster.local.cluster_file import (
@@ -426,20 +427,20 @@ class LocalCluster:
     def _await_ready(self, state: dict[str, Any], deadline: float) -> None:
         with Client(",".join(node["api"] for node in state["nodes"])) as client:
             for _ in polling(deadline - time.monotonic(), POLL_S):
-                ready = {view.name for view in client.nodes() if view.ready}
+                views = client.nodes()
+                ready = {view.name for view in views if view.ready}
                 if not (missing := [node for node in state["nodes"] if node["name"] not in ready]):
                     return
                 if exited := next(filterfalse(is_running, missing), None):
                     self._reap()
                     raise LocalClusterError(f"{exited['name']} exited during startup: {last_log_line(exited)}")
         names = ", ".join(node["name"] for node in missing)
-        raise Unavailable(f"{names} did not become ready in time: {last_log_line(missing[0])}")
+        why = "".join(f"{view.name}: {view.why_not_ready}; " for view in views if view.why_not_ready)
+        raise Unavailable(f"{names} did not become ready in time: {why}{last_log_line(missing[0])}")
 
     def _save(self, state: dict[str, Any]) -> None:
         """Write `cluster.json` atomically, so that a killed `up` cannot leave a partial file."""
-        temporary = self.directory / "cluster.json.new"
-        temporary.write_text(json.dumps(state, indent=1) + "\n", encoding="utf-8")
-        temporary.replace(self.directory / "cluster.json")
+        replace_file(self.directory / "cluster.json", (json.dumps(state, indent=1) + "\n").encode())
 
     def _reap(self) -> None:
         """Reap exited children, which would otherwise stay zombies until this process exits."""

@@ -13,8 +13,11 @@ from typing import Any
 
 import pytest
 
+from quorate import Client, Unavailable
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE
 from quorate.cluster.local.cluster_file import read_state
+from quorate.cluster.local.local_cluster import LocalCluster
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
@@ -78,6 +81,22 @@ def test_a_failed_up_names_the_processes_that_it_leaves_running(tmp_path: Path, 
     assert "not_installed" in said
     assert said.endswith("; still running: kafka; run `quorate up` again, or `quorate down --dir here`\n")
     assert ended == {"ended": ["kafka"]}
+
+
+def test_an_up_that_times_out_says_why_a_node_is_not_ready(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
+    cluster = LocalCluster(tmp_path / "cluster", 2, kafka=kafka, prefix=topic_prefix)
+    try:
+        first, second = cluster.up()["nodes"]
+        os.kill(second["pid"], signal.SIGSTOP)
+        with Client(first["api"]) as client:
+            until(lambda: not client.nodes()[0].ready, "the first node has lost its quorum")
+        with pytest.raises(
+            Unavailable, match=r"did not become ready in time: node1: it (is not connected|has no open)"
+        ):
+            cluster.up(timeout_s=1)
+        os.kill(second["pid"], signal.SIGCONT)
+    finally:
+        cluster.down()
 
 
 def test_a_local_cluster_from_up_to_down(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
