@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from quorate.executor.retries import stored_name as stored_name
     from quorate.executor.running.remote_workers.access import Access as Access
     from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS as CLIENT_OPTIONS
+    from quorate.executor.running.remote_workers.grpc_options import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
     from quorate.executor.running.remote_workers.grpc_options import SERVER_OPTIONS as SERVER_OPTIONS
     from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials as RenewedCredentials
     from quorate.executor.running.remote_workers.tls_diagnosis import load_ssl_context as load_ssl_context
@@ -130,7 +131,7 @@ _NAMES = {  # module -> the names that it provides
         "stored_name",
     ),
     "running.remote_workers.access": ("Access",),
-    "running.remote_workers.grpc_options": ("CLIENT_OPTIONS", "SERVER_OPTIONS"),
+    "running.remote_workers.grpc_options": ("CLIENT_OPTIONS", "MESSAGE_BYTES_MAX", "SERVER_OPTIONS"),
     "running.remote_workers.renewed_credentials": ("RenewedCredentials",),
     "running.remote_workers.tls_diagnosis": ("load_ssl_context",),
     "running.system.control_groups": ("ControlGroups",),

@@ -9,6 +9,7 @@ from itertools import accumulate
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.similar_tasks import must_arrive_in_order, select, sizes_of
 from quorate.cluster.values.task import NewTask
+from quorate.executor.internal_api import MESSAGE_BYTES_MAX
 
 CONCURRENT_CALLS = 3  # per bulk submit: one being built, one in transit and one being answered
 KEYS_BLOCK = 64  # keys that a client reserves per Raft round trip; those left when it exits are never used
@@ -34,4 +35,4 @@ def indexes_that_fit(tasks: Sequence[NewTask], indexes: Sequence[int]) -> list[i
     A quarter of the message is left for names and framing.
     """
     totals = list(accumulate(sizes_of(select(tasks, indexes[: wire.TASKS_MAX]))))
-    return list(indexes[: max(1, bisect_right(totals, wire.MESSAGE_BYTES_MAX * 3 // 4))])
+    return list(indexes[: max(1, bisect_right(totals, MESSAGE_BYTES_MAX * 3 // 4))])

@@ -11,7 +11,7 @@ from __future__ import annotations
 import struct
 from typing import NamedTuple
 
-from quorate.cluster.rpc import wire
+from quorate.executor.internal_api import MESSAGE_BYTES_MAX
 
 PROOF_BYTES = 16
 TOKEN_BYTES_MAX = 4096
@@ -38,7 +38,7 @@ class Frame(NamedTuple):
 class FrameReader:
     """Parses the frames of one connection, with at most one in flight. Raises `ValueError` for invalid data."""
 
-    def __init__(self, bytes_max: int = wire.MESSAGE_BYTES_MAX) -> None:
+    def __init__(self, bytes_max: int = MESSAGE_BYTES_MAX) -> None:
         self._bytes_max = bytes_max
         self._received = bytearray()
 

@@ -18,7 +18,6 @@ from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix
 from quorate.cluster.values.task import TASK_OPTIONS, Cancellation, NewTask, Submitted, TaskState, TaskStatus
 from quorate.executor.internal_api import MARKER, join_zones, split_zones
 
-MESSAGE_BYTES_MAX = 16 * 1024 * 1024  # a batch of submits; equal to the limit in the gRPC options
 # The trailer that marks RESOURCE_EXHAUSTED as backpressure. Without it, the code means that a message was too large.
 RETRY_AFTER = "retry-after-s"
 KEYS_MAX = 8192  # task IDs per Reserve call; a fast client uses this many in a few seconds
