@@ -8,16 +8,16 @@ from __future__ import annotations
 
 import gc
 import os
+import shutil
 import tempfile
-import uuid
 from collections.abc import Generator, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
+import psutil
 import pytest
-from confluent_kafka.admin import AdminClient
 from hypothesis import HealthCheck, settings
 
 from quorate.cluster.local.dev_broker import DevBroker
@@ -25,6 +25,7 @@ from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 from tests import cpu_shares, shared_broker, waiting
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
+BROKER_ADDRESS = pytest.StashKey[str]()
 BROKER_FOLDER = pytest.StashKey[Path]()
 CPU_GROUPS = pytest.StashKey[Path]()
 HAS_FAILED = pytest.StashKey[bool]()
@@ -115,11 +116,12 @@ def kafka_parts() -> None:
 @pytest.fixture(scope="session")
 def kafka(request: pytest.FixtureRequest) -> str:
     """Return the address of the broker that all tests share. Use it with `topic_prefix`, and do not stop it."""
-    if address := os.environ.get("QUORATE_KAFKA"):
-        return address
-    request.getfixturevalue("kafka_parts")
     stash = request.config.stash
-    return shared_broker.start_or_attach(stash[BROKER_FOLDER], Path(f"{stash[CPU_GROUPS]}-broker"))
+    if not (address := os.environ.get("QUORATE_KAFKA")):
+        request.getfixturevalue("kafka_parts")
+        address = shared_broker.start_or_attach(stash[BROKER_FOLDER], Path(f"{stash[CPU_GROUPS]}-broker"))
+    stash[BROKER_ADDRESS] = address
+    return address
 
 
 @pytest.fixture
@@ -137,13 +139,19 @@ def broker(kafka_parts: None, tmp_path: Path) -> Iterator[DevBroker]:
 def topic_prefix(request: pytest.FixtureRequest) -> Iterator[str]:
     """Yield a unique prefix for topics and groups, and then delete its topics from the shared broker."""
     shared = request.getfixturevalue("kafka") if "kafka" in request.fixturenames else None
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = shared_broker.unique_prefix()
     yield prefix
     if shared is not None:
-        admin = AdminClient({"bootstrap.servers": shared, "log_level": 0})
-        topics = [topic for topic in admin.list_topics(timeout=10).topics if topic.startswith(prefix)]
-        if topics:
-            admin.delete_topics(topics, operation_timeout=10)
+        shared_broker.delete_topics(shared, prefix)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def topics_of_the_module(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Delete the topics under `shared_broker.new_prefix` after the module's other fixtures have stopped their nodes."""
+    yield
+    prefixes, shared_broker.module_prefixes[:] = tuple(shared_broker.module_prefixes), []
+    if prefixes and (address := request.config.stash.get(BROKER_ADDRESS, None)):
+        shared_broker.delete_topics(address, *prefixes)
 
 
 def _fail_if_skipped(report: Report) -> Report:
@@ -154,11 +162,25 @@ def _fail_if_skipped(report: Report) -> Report:
     return report
 
 
+def _machine_state() -> str:
+    """Describe the load and the free space, which tell a defect from a timeout on a starved machine."""
+    free_mb = shutil.disk_usage(tempfile.gettempdir()).free >> 20
+    lines = [
+        f"load {os.getloadavg()[0]:.1f}, {psutil.virtual_memory().percent}% of memory used, {free_mb} MB of disk free"
+    ]
+    for path in sorted(Path("/proc/pressure").glob("*")):
+        with suppress(OSError):  # the kernel may have pressure stall information turned off
+            lines.append(f"{path.name} pressure: {path.read_text().splitlines()[0]}")
+    return "\n".join(lines)
+
+
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     report = yield
     if report.when == "call":  # a fixture that cannot start is not tried again for each test
         item.stash[HAS_FAILED] = report.failed
+    if report.failed:
+        report.sections.append(("machine at the time of the failure", _machine_state()))
     return _fail_if_skipped(report)
 
 

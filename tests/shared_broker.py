@@ -2,6 +2,9 @@
 
 The first process that needs the broker starts it, and the others attach to it. It outlives that process, so the main
 pytest process stops it at the end of the run.
+
+Tests must delete their topics. Every cluster has about 50 partitions, and nodes list all topics of the broker, so
+thousands of leftover partitions slow down every later test.
 """
 
 from __future__ import annotations
@@ -10,14 +13,21 @@ import os
 import shutil
 import subprocess
 import sys
+import uuid
+from concurrent import futures
 from pathlib import Path
+
+from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
 from tests import cpu_shares
 
-HEAP_MB = 1536  # it holds the topics of several hundred clusters by the end of a run
+HEAP_MB = 1536
 LOCK_S = 120.0
+REQUEST_S = 60.0
+
+module_prefixes: list[str] = []  # what `new_prefix` has returned to the current test module
 
 
 def start_or_attach(folder: Path, cpu_group: Path) -> str:
@@ -31,6 +41,23 @@ def start_or_attach(folder: Path, cpu_group: Path) -> str:
     broker = DevBroker.attach(folder)
     assert broker is not None, f"the shared broker has exited: see {folder}"
     return broker.bootstrap
+
+
+def unique_prefix() -> str:
+    return f"t{uuid.uuid4().hex[:12]}"
+
+
+def new_prefix() -> str:
+    """Return a unique prefix for topics and groups. Its topics are deleted when the current test module ends."""
+    module_prefixes.append(prefix := unique_prefix())
+    return prefix
+
+
+def delete_topics(address: str, *prefixes: str) -> None:
+    admin = AdminClient({"bootstrap.servers": address, "log_level": 0})
+    if topics := [topic for topic in admin.list_topics(timeout=REQUEST_S).topics if topic.startswith(prefixes)]:
+        # Wait, because a client that is closed drops the requests that it has not sent yet.
+        futures.wait(admin.delete_topics(topics, request_timeout=REQUEST_S).values())
 
 
 def remove(folder: Path) -> None:

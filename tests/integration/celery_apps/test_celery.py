@@ -16,6 +16,7 @@ from quorate.cluster.cli.main import app as commands
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.celery_apps import celery_flows as flows
 from tests.integration.celery_apps import celery_shop as shop
+from tests.shared_broker import new_prefix
 from tests.timing import first_undisturbed
 from tests.waiting import until
 
@@ -27,11 +28,7 @@ WITHIN_S = 60.0
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[LocalCluster]:
     made = LocalCluster(
-        tmp_path_factory.mktemp("celery"),
-        3,
-        (shop.__name__, flows.__name__),
-        kafka=kafka,
-        prefix=f"celery{time.time_ns()}",
+        tmp_path_factory.mktemp("celery"), 3, (shop.__name__, flows.__name__), kafka=kafka, prefix=new_prefix()
     )
     try:
         nodes = made.up()["nodes"]

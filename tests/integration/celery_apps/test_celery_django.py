@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
 
 from quorate.cluster.local.cluster_file import read_state
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
 
@@ -47,7 +47,7 @@ def test_admin_edits_and_worker_signals_take_effect_on_a_node(tmp_path: Path, ka
         1,
         (f"{SITE}.celery",),
         kafka=kafka,
-        prefix=f"celery{time.time_ns()}",
+        prefix=new_prefix(),
         environment=lambda _: environment(tmp_path) | {"QUORATE_API": api()},
     )
     try:

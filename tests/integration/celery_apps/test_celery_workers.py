@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,6 +12,7 @@ from quorate.cluster.local.cluster_file import read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import in_memory
 from tests.integration.celery_apps.celery_scenarios import NEED_A_NODE, SCENARIOS, celery_worker, write_module
+from tests.shared_broker import new_prefix
 
 pytestmark = [
     pytest.mark.integration,
@@ -41,7 +41,7 @@ def on_a_node(under_quorate: Any, tmp_path_factory: pytest.TempPathFactory, kafk
         1,
         (under_quorate.__name__,),
         kafka=kafka,
-        prefix=f"celery{time.time_ns()}",
+        prefix=new_prefix(),
         environment=lambda _: {"QUORATE_API": read_state(folder)["nodes"][0]["api"]},  # tasks submit tasks
     )
     with pytest.MonkeyPatch.context() as patch:

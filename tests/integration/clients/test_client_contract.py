@@ -40,6 +40,7 @@ from quorate.testing import AsyncMemoryClient, MemoryClient
 from tests.integration.clients import contract_handlers
 from tests.integration.clients.contract_handlers import Doubled, Price, noted
 from tests.secured_kafka import SecuredKafka, write_properties
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]  # the first test of a Kafka version downloads it
 
@@ -56,12 +57,7 @@ class OnCluster:
             write_properties(config, kafka)
             kafka = kafka["bootstrap.servers"]
         self._cluster = LocalCluster(
-            folder / "cluster",
-            1,
-            (contract_handlers.__name__,),
-            kafka=kafka,
-            kafka_config=config,
-            prefix=f"t{uuid.uuid4().hex[:12]}",
+            folder / "cluster", 1, (contract_handlers.__name__,), kafka=kafka, kafka_config=config, prefix=new_prefix()
         )
         self._address = self._cluster.up()["nodes"][0]["api"]
         self.client = Client(self._address, timeout_s=WITHIN_S)

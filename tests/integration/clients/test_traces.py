@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import uuid
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +11,7 @@ from opentelemetry.sdk.trace import TracerProvider
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -24,7 +24,7 @@ def test_a_run_continues_the_trace_of_its_submit(tmp_path: Path, kafka: str, mon
     folder.mkdir()
     monkeypatch.setenv("SPANS", str(folder))
     module = "tests.integration.clients.traced_handlers"
-    cluster = LocalCluster(tmp_path / "cluster", 1, (module,), kafka=kafka, prefix=f"t{uuid.uuid4().hex[:12]}")
+    cluster = LocalCluster(tmp_path / "cluster", 1, (module,), kafka=kafka, prefix=new_prefix())
     try:
         with Client(cluster.up()["nodes"][0]["api"]) as client:
             with TracerProvider().get_tracer("of the user").start_as_current_span("request") as request:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import uuid
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState, TaskStatus
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -36,7 +36,7 @@ def told_by_all(cluster: LocalCluster, keys: list[int], states: list[TaskState])
 
 def test_every_node_reports_due_times_after_a_full_restart(broker: DevBroker, tmp_path: Path) -> None:
     # Given a task for each `when_due` mode, a retrying task, an unused key, and a task that is due soon
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     cluster = LocalCluster(tmp_path / "cluster", 3, HANDLERS, kafka=broker.bootstrap, prefix=prefix)
     try:
         addresses = ",".join(node["api"] for node in cluster.up()["nodes"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import uuid
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
@@ -22,6 +21,7 @@ from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
 from tests.integration.limits.test_steering import await_limit
+from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
@@ -34,7 +34,7 @@ class ClusterHarness:
     """A cluster, a client, and the file in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.kafka, self.prefix = kafka, prefix
         self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix)
         self.apis = [node["api"] for node in self.cluster.up()["nodes"]]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Iterator
 from itertools import pairwise
 from pathlib import Path
@@ -13,6 +12,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import ScheduleView
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
@@ -25,7 +25,7 @@ class ClusterHarness:
     """Three nodes, a client, and a folder with one file per fire time."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
         self.nodes = self.cluster.up()["nodes"]
         self.client = Client(",".join(node["api"] for node in self.nodes))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from quorate.testing import AsyncMemoryClient, MemoryClient, in_memory
 from tests import waiting
 from tests.integration.dependencies import handlers
 from tests.integration.dependencies.handlers import after_keys, after_order, after_part, after_values, noted
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
 
@@ -28,7 +28,7 @@ def client(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         with in_memory(at_once=True) as replacement:
             yield replacement
         return
-    kafka, prefix = request.getfixturevalue("kafka"), f"t{uuid.uuid4().hex[:12]}"
+    kafka, prefix = request.getfixturevalue("kafka"), new_prefix()
     cluster = LocalCluster(tmp_path_factory.mktemp("after"), 3, (handlers.__name__,), kafka=kafka, prefix=prefix)
     try:
         with Client(",".join(node["api"] for node in cluster.up()["nodes"]), timeout_s=WITHIN_S) as connected:

@@ -19,6 +19,7 @@ from tests.integration.dispatch import queued_handlers
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 WITHIN_S = 60.0
@@ -37,7 +38,7 @@ class QueuedCluster:
     """Three voters and any number of non-voting nodes. `workers` has one entry per node. Call `start` first."""
 
     def __init__(self, folder: Path, kafka: str, workers: Sequence[int]) -> None:
-        self.kafka, self.folder, prefix = kafka, folder, f"t{uuid.uuid4().hex[:12]}"
+        self.kafka, self.folder, prefix = kafka, folder, new_prefix()
         self.topic, self.log, self.gate = tasks_topic(prefix), folder / "starts", folder / "gate"
         settings = {"QUORATE_CACHE_MB": str(CACHE_MB), "QUORATE_GRACE_S": "120", "QUORATE_MAX_BACKLOG_S": "1000000"}
         self.local = LocalCluster(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import groupby
@@ -16,6 +15,7 @@ from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
+from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -26,7 +26,7 @@ OTHERS = ["ok"] * (SIZE - 1)
 
 @pytest.fixture(scope="module")
 def client(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Client]:
-    folder, prefix = tmp_path_factory.mktemp("batches") / "cluster", f"t{uuid.uuid4().hex[:12]}"
+    folder, prefix = tmp_path_factory.mktemp("batches") / "cluster", new_prefix()
     cluster = LocalCluster(folder, 1, (batch_handlers.__name__,), kafka=kafka, prefix=prefix, workers=1)
     try:
         with Client(cluster.up()["nodes"][0]["api"]) as connected:

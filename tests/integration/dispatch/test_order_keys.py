@@ -21,6 +21,7 @@ from quorate.cluster.node.ordering.task_order import TASKS_PER_ORDER_MAX
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.views import DeadFilter
 from tests.integration.dispatch import ordered_handlers
+from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
@@ -79,7 +80,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[tup
         4,
         (ordered_handlers.__name__, "ordering"),
         kafka=kafka,
-        prefix=f"t{uuid.uuid4().hex[:12]}",
+        prefix=new_prefix(),
         voters=3,
         workers=1,
         environment=lambda name: {"TEST_NODE": name, "PYTHONPATH": path, "QUORATE_MAX_BACKLOG_S": "1000000"},

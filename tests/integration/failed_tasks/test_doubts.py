@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from quorate.cluster.values.views import DeadFilter
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member, reborn
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -31,7 +31,7 @@ class ClusterHarness:
     """A one-node cluster, a client, and the folder in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = f"t{uuid.uuid4().hex[:12]}"
+        self.prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 1, HANDLERS, kafka=kafka, prefix=self.prefix)
         self.client = Client(self.cluster.up()["nodes"][0]["api"])
         self.folder = folder / "lines"

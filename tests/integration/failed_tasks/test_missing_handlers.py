@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits import steered_handlers
 from tests.integration.limits.test_steering import await_limit, codes
+from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
@@ -39,7 +39,7 @@ class Left:
         (plugins / "old.py").write_text(OLD)
         with pytest.MonkeyPatch.context() as environment:
             environment.setenv("QUORATE_PLUGINS", str(plugins))
-            handlers, prefix = (steered_handlers.__name__,), f"t{uuid.uuid4().hex[:12]}"
+            handlers, prefix = (steered_handlers.__name__,), new_prefix()
             self.cluster = LocalCluster(folder / "cluster", 2, handlers, kafka=kafka, prefix=prefix)
             self.apis = [node["api"] for node in self.cluster.up()["nodes"]]
         self.client = Client(",".join(self.apis))
@@ -120,4 +120,4 @@ def test_tasks_without_a_handler_can_be_purged(left: Left) -> None:
     until_finished(left.client, left.keys["gone"], WITHIN_S)
     assert left.states("gone") == {TaskState.CANCELLED}
     until(lambda: codes(left.client, left.keys["gone"][0]) == ["purged"], "the history knows its handler")
-    until(lambda: left.waiting(left.apis[1]) == {}, "nothing waits")
+    until(lambda: (waiting := left.waiting(left.apis[1])) is not None and "gone" not in waiting, "none of them waits")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-import uuid
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -27,6 +26,7 @@ from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
+from tests.shared_broker import new_prefix
 from tests.waiting import each_in_time, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
@@ -41,7 +41,7 @@ class ClusterHarness:
 
     def __init__(self, folder: Path, kafka: str) -> None:
         self.kafka, self.folder = kafka, folder
-        self.prefix = f"t{uuid.uuid4().hex[:12]}"
+        self.prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 1, HANDLERS, kafka=kafka, prefix=self.prefix)
         described = self.cluster.up()
         self.api = described["nodes"][0]["api"]

@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 import threading
-import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -17,6 +16,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
+from tests.shared_broker import new_prefix
 from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
@@ -31,7 +31,7 @@ class Group:
     """Three nodes, and the folder of effects: a file for each key that ran."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
         self.nodes = self.cluster.up()["nodes"]
         self.apis = [node["api"] for node in self.nodes]

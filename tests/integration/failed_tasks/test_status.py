@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -16,6 +15,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState, TaskStatus
 from tests.integration.failed_tasks.ledger_member import ledger_member
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -27,7 +27,7 @@ class ClusterHarness:
     """Two nodes, with one client for both and one client for each."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 2, HANDLERS, kafka=kafka, prefix=prefix)
         self.nodes = self.cluster.up()["nodes"]
         self.clients = [Client(node["api"], timeout_s=WITHIN_S) for node in self.nodes]

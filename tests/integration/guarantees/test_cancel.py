@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import uuid
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -22,6 +21,7 @@ from quorate.cluster import (
     WasCancelled,
 )
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.shared_broker import new_prefix
 from tests.waiting import each_in_time, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
@@ -34,7 +34,7 @@ class ClusterHarness:
     """Three nodes, so that one may die."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
         self.addresses = {node["name"]: node["api"] for node in self.cluster.up()["nodes"]}
         self.client = Client(",".join(self.addresses.values()), timeout_s=WITHIN_S)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import uuid
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -27,7 +27,7 @@ class ClusterHarness:
     """A cluster, a client, and the folder in which runs are recorded."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int = 1, workers: int = 1) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix, workers=workers)
         self.nodes = self.cluster.up()["nodes"]
         self.client = Client(",".join(node["api"] for node in self.nodes))

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -28,6 +27,7 @@ from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
 from tests.deleted_records import delete_below
+from tests.shared_broker import new_prefix
 from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
@@ -41,7 +41,7 @@ class ClusterHarness:
     """A cluster, and a client for all its nodes."""
 
     def __init__(self, folder: Path, kafka: str, nodes: int, result_ttl_s: float) -> None:
-        self.kafka, self.prefix = kafka, f"t{uuid.uuid4().hex[:12]}"
+        self.kafka, self.prefix = kafka, new_prefix()
         self.cluster = LocalCluster(
             folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=self.prefix, result_ttl_s=result_ttl_s
         )

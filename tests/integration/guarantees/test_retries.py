@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView
+from tests.shared_broker import new_prefix
 from tests.timing import assert_fast_once
 from tests.waiting import until, until_finished
 
@@ -26,7 +26,7 @@ class ClusterHarness:
     """Nodes, their broker, a client, and the folder of runs."""
 
     def __init__(self, folder: Path, kafka: str, *, nodes: int = 1) -> None:
-        prefix = f"t{uuid.uuid4().hex[:12]}"
+        prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix)
         self.client = Client(self.cluster.up()["nodes"][0]["api"])
         self.folder = folder / "runs"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,6 +14,7 @@ from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import GUARANTEE
 from tests.integration.dispatch.logged_tasks import logged_tasks
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -27,7 +27,7 @@ class ClusterHarness:
     """One node, its broker and a client."""
 
     def __init__(self, folder: Path, kafka: str, guarantee: str) -> None:
-        self.kafka, self.prefix = kafka, f"t{uuid.uuid4().hex[:12]}"
+        self.kafka, self.prefix = kafka, new_prefix()
         self.cluster = LocalCluster(
             folder / "cluster", 1, HANDLERS, kafka=kafka, prefix=self.prefix, guarantee=guarantee
         )

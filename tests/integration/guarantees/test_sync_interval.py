@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import uuid
 from contextlib import closing
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
@@ -54,7 +54,7 @@ def test_committed_tasks_stay_done_after_all_nodes_are_killed(
 ) -> None:
     # Given
     monkeypatch.setenv("QUORATE_SYNC", "interval")
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     cluster = LocalCluster(tmp_path / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
     lines = tmp_path / "lines"
     lines.mkdir()

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,6 +12,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import LabelView
 from tests.integration.dispatch.logged_tasks import logged_tasks
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
@@ -25,7 +25,7 @@ class Learning:
     """Three nodes, and a client for each."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = f"t{uuid.uuid4().hex[:12]}"
+        self.prefix = new_prefix()
         handlers = ("tests.integration.limits.learnt_handlers",)
         self.cluster = LocalCluster(folder / "cluster", 3, handlers, kafka=kafka, prefix=self.prefix)
         self._kafka = kafka

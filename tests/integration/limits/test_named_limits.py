@@ -6,7 +6,6 @@ import json
 import subprocess
 import sys
 import urllib.request
-import uuid
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +18,7 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit, clear_limits, codes
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
@@ -29,7 +29,7 @@ WITHIN_S = 60.0
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[LocalCluster]:
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     started = LocalCluster(tmp_path_factory.mktemp("named"), 3, HANDLERS, kafka=kafka, prefix=prefix, web=True)
     try:
         started.up()

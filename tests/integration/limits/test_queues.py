@@ -8,7 +8,6 @@ import subprocess
 import sys
 import time
 import urllib.request
-import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -30,6 +29,7 @@ from quorate.cluster.values.views import QueueView, UnfinishedView
 from quorate.executor import decode_arguments, encode_arguments
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
@@ -67,7 +67,7 @@ class Nodes:
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Nodes]:
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     cluster = LocalCluster(tmp_path_factory.mktemp("queues"), 3, HANDLERS, kafka=kafka, prefix=prefix, web=True)
     try:
         described = cluster.up()["nodes"]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import urllib.request
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,6 +11,7 @@ import pytest
 from quorate import Client, TaskState
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.limits.test_named_limits import WITHIN_S, apis, command
+from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
@@ -26,7 +26,7 @@ def broken(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str, broken: Path) -> Iterator[LocalCluster]:
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     started = LocalCluster(tmp_path_factory.mktemp("reasons"), 1, HANDLERS, kafka=kafka, prefix=prefix, web=True)
     try:
         with pytest.MonkeyPatch.context() as patch:

@@ -8,7 +8,6 @@ import re
 import subprocess
 import sys
 import time
-import uuid
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -22,6 +21,7 @@ from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
 from tests.integration.dispatch.spread_submits import submit_spread
+from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -75,7 +75,7 @@ class Steered:
     """A cluster of three nodes, a client for all of them, and the folder of effects."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = f"t{uuid.uuid4().hex[:12]}"
+        self.prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=self.prefix)
         described = self.cluster.up()
         self.apis = {node["name"]: node["api"] for node in described["nodes"]}

@@ -7,7 +7,6 @@ import py_compile
 import signal
 import subprocess
 import sys
-import uuid
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -19,6 +18,7 @@ from quorate.cluster.cli.outcome import EXIT_FAILED
 from quorate.cluster.local.cluster_file import api_addresses
 from quorate.executor.engine.source_versions import RUNS
 from tests.integration.standalone_executor.executor_harness import await_that
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
@@ -78,7 +78,7 @@ def quorate(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 def project(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     folder = tmp_path_factory.mktemp("project")
     (folder / "shop.py").write_text(SHOP.format(answer=0))
-    options = ("--nodes", "2", "--handlers", "shop", "--kafka", kafka, "--prefix", f"t{uuid.uuid4().hex[:12]}")
+    options = ("--nodes", "2", "--handlers", "shop", "--kafka", kafka, "--prefix", new_prefix())
     try:
         started = quorate(folder, "up", "--dir", "cluster", *options)
         assert started.returncode == 0, started.stderr

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.outbox.store import PatientClient, Store
+from tests.shared_broker import delete_topics, unique_prefix
 
 HANDLERS = ("tests.integration.outbox.outbox_handlers",)
 
@@ -20,12 +20,13 @@ HANDLERS = ("tests.integration.outbox.outbox_handlers",)
 @pytest.fixture(scope="package")
 def api(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[str]:
     """Start a node, and yield its API address."""
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = unique_prefix()
     cluster = LocalCluster(tmp_path_factory.mktemp("outbox") / "cluster", 1, HANDLERS, kafka=kafka, prefix=prefix)
     try:
         yield cluster.up()["nodes"][0]["api"]
     finally:
         cluster.down()
+        delete_topics(kafka, prefix)
 
 
 @pytest.fixture(scope="package")

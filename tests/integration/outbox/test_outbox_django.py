@@ -10,7 +10,6 @@ import sys
 import urllib.error
 import urllib.parse
 import urllib.request
-import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -22,6 +21,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
 from tests.integration.outbox.store import Store
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -55,7 +55,7 @@ class Project:
     def __init__(self, stack: ExitStack, folder: Path, kafka: str) -> None:
         self._stack = stack
         assert self._manage("migrate", "--verbosity", "0").wait(60) == 0
-        cluster = LocalCluster(folder, 1, ["shop.handlers"], kafka=kafka, prefix=f"t{uuid.uuid4().hex[:12]}")
+        cluster = LocalCluster(folder, 1, ["shop.handlers"], kafka=kafka, prefix=new_prefix())
         stack.callback(cluster.down)
         os.environ["QUORATE_API"] = cluster.up()["nodes"][0]["api"]
         self._url = f"http://{free_addresses(1)[0]}/orders"

@@ -8,7 +8,6 @@ import signal
 import subprocess
 import sys
 import urllib.request
-import uuid
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -22,6 +21,7 @@ from quorate.cluster.node.handlers.absent_handlers import FILE_NAME
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.integration.standalone_executor.executor_harness import await_that
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
 
@@ -36,12 +36,7 @@ class ClusterHarness:
     def __init__(self, folder: Path, kafka: str, address: str) -> None:
         self._address = address
         self.cluster = LocalCluster(
-            folder / "cluster",
-            1,
-            ("quorate.cluster.local.demo_handlers",),
-            kafka=kafka,
-            prefix=f"t{uuid.uuid4().hex[:12]}",
-            web=True,
+            folder / "cluster", 1, ("quorate.cluster.local.demo_handlers",), kafka=kafka, prefix=new_prefix(), web=True
         )
         (node,) = self.cluster.up()["nodes"]
         self.client, self._web = Client(node["api"]), node["web"]

@@ -6,7 +6,6 @@ import os
 import signal
 import subprocess
 import sys
-import uuid
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from itertools import groupby
@@ -18,6 +17,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.standalone_executor.executor_harness import await_that, is_alive
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -30,7 +30,7 @@ class Fleet:
 
     def __init__(self, folder: Path, kafka: str, patch: pytest.MonkeyPatch, stack: ExitStack) -> None:
         self._patch, self._stack = patch, stack
-        modules, prefix = ("quorate.cluster.local.demo_handlers",), f"t{uuid.uuid4().hex[:12]}"
+        modules, prefix = ("quorate.cluster.local.demo_handlers",), new_prefix()
         self.cluster = LocalCluster(folder, 3, modules, kafka=kafka, prefix=prefix)
         stack.callback(self.cluster.down)
         patch.setenv("QUORATE_WORKERS_TOKEN", "a token that only this test knows")

@@ -6,12 +6,12 @@ import os
 import re
 import subprocess
 import sys
-import uuid
 from pathlib import Path
 
 import pytest
 
 from quorate.cluster.local.local_cluster import LocalCluster
+from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
 
@@ -40,7 +40,7 @@ def test_django_tasks_run_in_memory() -> None:
 
 @pytest.mark.usefixtures("project")
 def test_django_tasks_run_on_a_cluster(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     cluster = LocalCluster(tmp_path / "cluster", 1, ["quorate.django_tasks"], kafka=kafka, prefix=prefix)
     try:
         monkeypatch.setenv("QUORATE_API", cluster.up()["nodes"][0]["api"])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import shutil
 import time
-import uuid
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -29,6 +28,7 @@ from quorate.cluster.web.web_server import WebServer
 from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
+from tests.shared_broker import new_prefix
 
 HANDLERS = ("tests.integration.web.page_handlers",)
 QUIET = ("--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run")
@@ -69,7 +69,7 @@ class Shop:
     """A three-node cluster with a shop's handlers. `pages` holds the web UI URLs by node name."""
 
     def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = f"t{uuid.uuid4().hex[:12]}"
+        self.prefix = new_prefix()
         self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=self.prefix, web=True)
         try:
             described = self.cluster.up()["nodes"]

@@ -7,7 +7,6 @@ import shutil
 import socket
 import ssl
 import subprocess
-import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -21,6 +20,7 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.consensus import TlsFiles
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
+from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 DOCS = Path(__file__).parents[3] / "docs"
@@ -59,7 +59,7 @@ def web_node(folder: Path, kafka: str, handlers: str, *, with_tokens: bool) -> I
     (folder / "tokens").write_text("".join(f"{role} {role}-user {token}\n" for role, token in TOKENS.items()))
     variables = {"QUORATE_API_TOKENS": str(folder / "tokens")} if with_tokens else {}
     token = TOKENS["operate"] if with_tokens else ""
-    prefix = f"t{uuid.uuid4().hex[:12]}"
+    prefix = new_prefix()
     cluster = LocalCluster(
         folder / "cluster", 1, [handlers], kafka=kafka, prefix=prefix, web=True, environment=lambda _: variables
     )
