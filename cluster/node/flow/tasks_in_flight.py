@@ -12,7 +12,8 @@ import logging
 import random
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from itertools import islice
+from itertools import chain, islice
+from operator import attrgetter
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
@@ -41,6 +42,7 @@ from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee,
 OFFER_TASKS_MAX = 1000
 CHECKED_WAIT_S = 1.0
 
+_HANDLER_AND_KIND = attrgetter("handler", "kind")
 _log = logging.getLogger(__name__)
 
 
@@ -246,15 +248,14 @@ class TasksInFlight:
     def capacity(self) -> Capacity:
         """Return the executor's capacity, less the tasks that were delivered and have not been offered yet."""
         capacity = self._executor.capacity()
-        for (handler, kind), count in self._driver.starting.items():
+        ready = map(_HANDLER_AND_KIND, chain(self._pending, self._driver.unclaimed_runs, self._driver.runs))
+        for (handler, kind), count in chain(self._driver.starting.items(), Counter(ready).items()):
             capacity.reserve(handler, kind, count)
-        for task in (*self._pending, *self._driver.unclaimed_runs, *self._driver.runs):
-            capacity.reserve(task.handler, task.kind, 1)
         return capacity
 
     def waiting(self) -> Counter[tuple[str, str]]:
         """Return how many delivered tasks wait for capacity in the executor, by handler and kind."""
-        return Counter((task.handler, task.kind) for task in self._pending)
+        return Counter(map(_HANDLER_AND_KIND, self._pending))
 
     def _offer(self, now: float) -> None:
         """Offer the ready tasks to the executor.
