@@ -166,6 +166,7 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
 
     # September: the voters move to other addresses, and two non-voting nodes join
     helping = [year.add(founder=survivor.listen) for _ in range(2)]
+    year.await_ready()  # they know only the survivor, so it must not leave before they have joined
     for node in [node for node in year.nodes if node not in helping]:
         quorate("member", "add", year.add(founder=node.listen).listen, "--api", year.api)
         quorate("member", "remove", node.listen, "--api", year.api)
