@@ -74,8 +74,8 @@ class KeyService(KeyCalls, KeyReads):
 
     Args:
         listen: This node's `host:port`. Peers connect to it, and it identifies the node.
-        peers: The addresses of the founding members, with or without `listen`. An existing group uses its stored
-            membership instead.
+        peers: The addresses of the founding members, with or without `listen`. A voter uses its stored
+            membership instead. A non-voting node also dials them whenever it has no leader.
         data_dir: The directory for this node's log and snapshots. It is created if needed.
         cluster: The name of the group. Nodes with different names refuse each other.
         snapshot_every_s: Seconds between snapshots, for a ledger of up to 64 MiB. A larger one waits proportionally

@@ -48,6 +48,7 @@ class Campaigns:
         """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
         now, members = self._clock(), self._library.members
         if self._log.disk_full is not None or self._name not in members:
+            self._library.follow(None)  # the leader is silent, even though this node cannot replace it
             return False
         if self.must_campaign:
             self.must_campaign = self.unanimous = False

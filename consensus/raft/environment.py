@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -14,13 +14,17 @@ from quorate.consensus.transport.links import Links
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Environment:
-    """A node's external dependencies. `node` is its own `host:port`, and `clock` returns monotonic seconds."""
+    """A node's external dependencies. `node` is its own `host:port`, and `clock` returns monotonic seconds.
+
+    `contacts` are the configured peers, through which a non-voting node finds the group.
+    """
 
     node: str
     links: Links
     config: LedgerConfig
     clock: Callable[[], float]
     rng: random.Random
+    contacts: Sequence[str] = ()
 
     def election_timeout_s(self) -> float:
         return self.rng.uniform(self.config.election_min_s, self.config.election_max_s)

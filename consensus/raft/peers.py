@@ -42,7 +42,7 @@ class Peers:
         LOG.info("group node=%s members=%s", self._name, ",".join(members))
 
     def invite(self, nodes: Iterable[str], now: float) -> None:
-        """Dial nodes outside the known membership: a node that is to be added, or a leader.
+        """Dial nodes outside the known membership: a node that is to be added, a leader, or a configured peer.
 
         Only a leader sends the log, and either side may not know the other's address yet.
         """

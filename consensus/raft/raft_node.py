@@ -105,13 +105,15 @@ class RaftNode:
         if self._handlers.fatal_error is not None:
             raise self._handlers.fatal_error
 
-    def dial_leader(self, leader: str, now: float) -> None:
-        """Connect to the leader that a peer has reported, if this is a non-voting node that knows no leader.
+    def look_for_group(self, nodes: Iterable[str], now: float) -> None:
+        """Dial these nodes if this is a non-voting node that does not know the leader or the members.
 
-        Such a node may be connected only to followers, and followers do not send the log.
+        The members that it has stored may all have moved, and it may be connected only to followers, which do not send
+        the log. A node that has joined learns the members only from a membership change or a snapshot.
         """
-        if self.library.leader() is None and self._name not in self.library.members:
-            self._peers.invite([leader], now)
+        library = self.library
+        if self._name not in library.members and (library.leader() is None or not library.members):
+            self._peers.invite(nodes, now)
 
     def compact(self, index: int) -> None:
         """Drop the entries that the stored snapshot at `index` covers, except for a tail for lagging followers."""

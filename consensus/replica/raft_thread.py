@@ -97,8 +97,11 @@ class RaftThread:
             unless_started.callback(storage.journal._destroy)  # despite its name, this only flushes and closes it
             self.links = SocketLinks(node, cluster=cluster, tls=tls, bind=bind)
             unless_started.callback(self.links.close)
+            environment = Environment(
+                node=node, contacts=peers, links=self.links, config=config, clock=time.monotonic, rng=random.Random()
+            )
             self.replica = Replica(
-                Environment(node=node, links=self.links, config=config, clock=time.monotonic, rng=random.Random()),
+                environment,
                 storage,
                 wall=time.time,
                 background=self._background,
@@ -110,10 +113,6 @@ class RaftThread:
         for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, repair)
         self.replica.raft.before_wait = self._before_wait
-        # A joining node knows no members yet, so it dials the given peers.
-        if not self.replica.raft.library.members:
-            for peer in peers:
-                self.links.dial(peer)
         self._thread = threading.Thread(target=self._run, name="raft", daemon=True)
         self._thread.start()
 

@@ -62,7 +62,7 @@ class Replica:
         on_message: Callable[[str, bytes], None] = lambda _peer, _data: None,
     ) -> None:
         node, config, clock = environment.node, environment.config, environment.clock
-        self.node, self.config = node, config
+        self.node, self.config, self._contacts = node, config, environment.contacts
         self.ledger = LedgerMachine() if ledger is None else ledger
         self.calls = GroupCommit(environment.rng.getrandbits(62))  # the argument is this process's random ID
         self.hashes = StateHashes(node)
@@ -110,6 +110,7 @@ class Replica:
         if now >= self._ping_at:
             self._ping_at = now + PING_EVERY_S
             self._send_pings(now)
+            self.raft.look_for_group(self._contacts, now)
         if self.raft.replication.needs_new_snapshot():
             self.snapshots.want()
         finished = self.snapshots.step(self.raft, self.ledger, now)
@@ -166,7 +167,7 @@ class Replica:
         for index, state_hash in messages.hashes_of(message):
             self.hashes.record(peer, index, state_hash)
         if type(leader := message.get("leader")) is str and leader:
-            self.raft.dial_leader(leader, now)
+            self.raft.look_for_group([leader], now)
         self._links.send(peer, {"type": "pong", "at": message["at"]})
 
     def _load(self, snapshot: Snapshot) -> None:

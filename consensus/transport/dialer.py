@@ -2,8 +2,8 @@
 
 A node's ID is its `host:port`, and a *link* is a connection between two Raft nodes that has completed the handshake.
 
-Of two nodes, the one with the greater ID dials immediately. The other dials only after some time without a link, in
-case the first does not know it yet, as with a new node. Two nodes therefore rarely dial each other simultaneously.
+A node dials a new peer immediately, because that peer may not know it yet. When a link ends, both nodes notice it at the
+same time. The one with the greater ID then redials first, so that their attempts rarely cross.
 """
 
 from __future__ import annotations
@@ -23,20 +23,15 @@ from quorate.consensus.transport.tls_identity import TlsIdentity
 
 CONNECT_TIMEOUT_S = 2.0  # to connect and complete the handshake
 REDIAL_S = 0.5  # between attempts; short enough to find a returning peer before an election ends
-DIAL_DELAY_S = 2.0  # how long the node with the lesser ID waits before it dials: four attempts by the other node
+DIAL_DELAY_S = 2.0  # how long the node with the lesser ID waits before it redials: four attempts by the other node
 
 
 @dataclass(slots=True)
 class RedialTimer:
     """The time of the next attempt to dial one peer, in monotonic seconds."""
 
-    eager: bool  # whether this node has the greater ID, and so dials without delay
+    eager: bool  # whether this node has the greater ID, and so redials without delay
     next_at: float
-
-    @classmethod
-    def of(cls, own: str, peer: str, now: float) -> RedialTimer:
-        eager = own > peer
-        return cls(eager=eager, next_at=now if eager else now + DIAL_DELAY_S)
 
     def is_due(self, now: float) -> bool:
         return now >= self.next_at
@@ -68,7 +63,7 @@ class Dialer:
     def dial(self, peer: str, now: float) -> None:
         """Dial `peer` from now on whenever there is no link to it. `start_due_attempts` makes the attempts."""
         if peer != self._own and peer not in self._timers:
-            self._timers[peer] = RedialTimer.of(self._own, peer, now)
+            self._timers[peer] = RedialTimer(eager=self._own > peer, next_at=now)
 
     def is_dialled(self, peer: str) -> bool:
         return peer in self._timers

@@ -144,3 +144,16 @@ def test_a_joining_node_that_knows_only_a_follower_finds_the_leader() -> None:
     # Then it has the ledger, though nobody made it a member
     scenario.until(lambda: joiner.replica.raft.library.last_applied >= 4, within_s=5.0)
     assert joiner.name not in cluster.group()
+
+
+def test_a_non_voting_node_reports_no_leader_while_it_hears_none() -> None:
+    cluster = Cluster(plan_of("A7"))
+    scenario = Scenario(cluster)
+    leader = scenario.leader()
+    joiner = cluster.add_spare()
+    joiner.start()
+    scenario.until(lambda: joiner.replica.raft.library.leader() == leader.name, within_s=5.0)
+    # When
+    scenario.cut(joiner, scenario.others(joiner))
+    # Then
+    scenario.until(lambda: joiner.replica.raft.library.leader() is None, within_s=5.0)

@@ -23,12 +23,13 @@ from quorate.consensus.transport.handshake import (
 from quorate.consensus.transport.links import LinkEvent, Received, SocketLinks
 
 WITHIN_S = 10.0
+TURN_S = 0.002  # a test with a frozen clock passes 0 instead, because its wait would never end
 CLUSTER = "test"
 CLOCK_STEP_MAX_S = 0.2  # longer than any wait inside `SocketLinks.receive`
 
 
 def ordered_addresses(count: int = 2) -> list[str]:
-    """Return free addresses in ascending order. The last has the highest ID, so it dials without waiting."""
+    """Return free addresses in ascending order. The last has the highest ID, so it redials without waiting."""
     return sorted(free_addresses(count))
 
 
@@ -59,15 +60,15 @@ class Loop:
         self.events.setdefault(node, [])
         return links
 
-    def turn(self, wait_s: float = 0.002) -> None:
+    def turn(self, wait_s: float = TURN_S) -> None:
         for node, links in list(self.nodes.items()):
             self.events[node] += links.receive(wait_s)
 
-    def until(self, condition: Callable[[], Any], within_s: float = WITHIN_S) -> None:
+    def until(self, condition: Callable[[], Any], within_s: float = WITHIN_S, wait_s: float = TURN_S) -> None:
         end = time.monotonic() + within_s
         while not condition():
             assert time.monotonic() < end, f"not within {within_s} s; heard: {self.events}"
-            self.turn()
+            self.turn(wait_s)
 
     def messages(self, node: str) -> list[dict[str, Any]]:
         return [event.message for event in self.events[node] if isinstance(event, Received)]

@@ -69,14 +69,12 @@ def test_messages_arrive_whole_and_in_order_both_ways(loop: Loop) -> None:
 
 def test_simultaneous_dials_result_in_one_link(loop: Loop) -> None:
     for seed in range(100):
-        # Given frozen clocks, so that neither node redials, and a lower ID whose wait before dialing is over
+        # Given frozen clocks, so that neither node redials
         rng = random.Random(seed)
         nodes = lesser, greater = ordered_addresses()
-        times = {lesser: 0.0, greater: 0.0}
         for node in nodes:
-            loop.add(node, SocketLinks(node, cluster=CLUSTER, clock=lambda node=node, times=times: times[node]))
+            loop.add(node, SocketLinks(node, cluster=CLUSTER, clock=lambda: 0.0))
         loop.nodes[lesser].dial(greater)
-        times[lesser] = DIAL_DELAY_S
         greater_calls_at = rng.choice([0, 0, 0, 1, 2, 3, 4, 6])
         # When: in any interleaving
         end = time.monotonic() + WITHIN_S
@@ -126,16 +124,23 @@ def _accepts(listener: socket.socket) -> bool:
     return True
 
 
-def test_a_node_with_the_lower_id_dials_after_a_wait(loop: Loop) -> None:
+def test_the_lesser_id_dials_a_new_peer_immediately_and_a_lost_one_after_a_wait(loop: Loop) -> None:
+    # Given a peer that does not know this node
     lesser, greater = ordered_addresses()
-    clock = Clock()
+    now = 0.0
     loop.add(greater, SocketLinks(greater, cluster=CLUSTER))
-    loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER, clock=clock)).dial(greater)
+    loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER, clock=lambda: now)).dial(greater)
+    loop.until(lambda: loop.events[greater] == [Connected(lesser)], wait_s=0.0)
+    # When
+    loop.nodes[greater].forget(lesser)
+    loop.until(lambda: Disconnected(greater) in loop.events[lesser], wait_s=0.0)
+    now = DIAL_DELAY_S / 2
     for _ in range(30):
-        loop.turn()
-    assert loop.events[greater] == []
-    clock.ahead_s = DIAL_DELAY_S + 0.1
-    loop.until(lambda: loop.events[greater] == [Connected(lesser)])
+        loop.turn(0.0)
+    # Then
+    assert loop.events[greater] == [Connected(lesser), Disconnected(lesser)]
+    now = DIAL_DELAY_S + 0.1
+    loop.until(lambda: loop.events[greater][-1] == Connected(lesser), wait_s=0.0)
 
 
 def test_a_second_link_of_the_same_peer_replaces_the_older_one(loop: Loop) -> None:
@@ -470,10 +475,8 @@ def test_an_invalid_peer_address_is_logged_and_does_not_affect_other_links(
     loop: Loop, caplog: pytest.LogCaptureFixture, peer: str
 ) -> None:
     lesser, greater = linked_pair(loop)
-    clock = Clock()
     (third,) = ordered_addresses(1)
-    loop.add(third, SocketLinks(third, cluster=CLUSTER, clock=clock)).dial(peer)
-    clock.ahead_s = DIAL_DELAY_S + 0.1
+    loop.add(third, SocketLinks(third, cluster=CLUSTER, clock=Clock())).dial(peer)
     loop.until(lambda: "cannot connect to" in caplog.text)
     assert_works(loop, lesser, greater)
 

@@ -13,7 +13,6 @@ import pytest
 
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
 from quorate.consensus.transport.certificates import TlsFiles
-from quorate.consensus.transport.dialer import DIAL_DELAY_S
 from quorate.consensus.transport.handshake import Hello, Identity, Reason
 from quorate.consensus.transport.link_setup import HANDSHAKE_S
 from quorate.consensus.transport.links import Connected, Disconnected, Received, SocketLinks
@@ -73,15 +72,10 @@ def test_simultaneous_dials_result_in_one_link(loop: Loop, folder: Path) -> None
     for seed in range(30):
         # Given frozen clocks, so that neither node redials
         rng = random.Random(seed)
-        times = {lesser: 0.0, greater: 0.0}
         for node in nodes:
-            links = SocketLinks(
-                node, cluster=CLUSTER, tls=files(folder, node), clock=lambda node=node, times=times: times[node]
-            )
-            loop.add(node, links)
+            loop.add(node, SocketLinks(node, cluster=CLUSTER, tls=files(folder, node), clock=lambda: 0.0))
         loop.nodes[lesser].dial(greater)
         loop.nodes[greater].dial(lesser)
-        times[lesser] = DIAL_DELAY_S
         # When
         end = time.monotonic() + WITHIN_S
         turns_after = 0

@@ -200,6 +200,41 @@ def test_a_leader_that_is_stopped_hands_over_without_an_election_timeout(group: 
     group.services[group.leader()].reserve(1, timeout_s=WITHIN_S)
 
 
+def test_a_non_voting_node_with_one_peer_follows_a_change_of_the_leader(group: Group) -> None:
+    contact = group.leader()
+    worker = group.start(group.addresses[3], joining=True, peers=[contact])
+    worker.wait_ready(WITHIN_S)
+
+    group.stop(contact)
+    group.leader()
+    group.start(contact)
+
+    assert len(worker.reserve(1, timeout_s=WITHIN_S)) == 1
+
+
+def test_a_non_voting_node_that_missed_the_move_of_all_voters_finds_them_through_its_peers(tmp_path: Path) -> None:
+    old, new, absent = addresses = free_addresses(3)
+    group = Group(tmp_path, addresses)
+    try:
+        founder = group.start(old, peers=[old])
+        former_voter = group.start(absent, joining=True, peers=[old])
+        founder.add_member(absent, timeout_s=WITHIN_S)
+        former_voter.remove_member(absent, timeout_s=WITHIN_S)
+        group.stop(absent)
+        successor = group.start(new, joining=True, peers=[old])
+        founder.add_member(new, timeout_s=WITHIN_S)
+        successor.remove_member(old, timeout_s=WITHIN_S)
+        group.stop(old)
+
+        returned = group.start(absent, joining=True, peers=[new])
+
+        returned.wait_ready(WITHIN_S)
+        assert list(returned.members()) == [new]
+    finally:
+        for service in group.services.values():
+            service.stop()
+
+
 def test_a_joining_node_has_no_quorum_on_its_own(tmp_path: Path) -> None:
     own, other = free_addresses(2)
     alone = KeyService(own, [other], tmp_path, cluster="membership", joining=True)

@@ -121,7 +121,9 @@ class Cluster:
         return node
 
     def build_replica(self, node: SimNode, *, clock: Callable[[], float], rng: Random, **parts: Any) -> Replica:
-        environment = Environment(node=node.name, links=node.links, config=self.config, clock=clock, rng=rng)
+        environment = Environment(
+            node=node.name, contacts=node.founders, links=node.links, config=self.config, clock=clock, rng=rng
+        )
         return Replica(environment, node.storage, sync=self.sync, **parts)
 
     def monotonic(self) -> float:

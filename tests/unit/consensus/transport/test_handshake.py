@@ -115,8 +115,10 @@ def test_a_word_that_is_none_and_letters_for_the_terminal_are_refused() -> None:
     assert said == Refusal(reason=Reason.RUBBISH, detail="no?[2J")
 
 
-def test_the_greater_id_calls_at_once_and_the_other_after_a_while_without_a_link() -> None:
-    greater, lesser = RedialTimer.of("b:1", "a:1", 10.0), RedialTimer.of("a:1", "b:1", 10.0)
+def test_the_greater_id_redials_immediately_and_the_other_after_a_wait() -> None:
+    greater, lesser = RedialTimer(eager=True, next_at=0.0), RedialTimer(eager=False, next_at=0.0)
+    greater.lost(10.0)
+    lesser.lost(10.0)
     assert greater.is_due(10.0)
     assert not lesser.is_due(10.0 + DIAL_DELAY_S - 0.1)
     assert lesser.is_due(10.0 + DIAL_DELAY_S)
@@ -126,7 +128,7 @@ def test_the_greater_id_calls_at_once_and_the_other_after_a_while_without_a_link
 
 
 def test_a_link_that_is_lost_at_once_does_not_make_calls_in_a_circle() -> None:
-    greater, lesser = RedialTimer.of("b:1", "a:1", 10.0), RedialTimer.of("a:1", "b:1", 0.0)
+    greater, lesser = RedialTimer(eager=True, next_at=10.0), RedialTimer(eager=False, next_at=0.0)
     greater.started(10.0)
     greater.lost(10.01)
     assert not greater.is_due(10.4)
