@@ -34,6 +34,7 @@ from quorate.cluster.outbox.outbox_table import (
     update_after_submit,
 )
 from quorate.cluster.outbox.row_order import OrderedRow, postpone_blocked_rows
+from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.similar_tasks import must_arrive_in_order
@@ -60,7 +61,8 @@ class Relay:
 
     def __init__(self, client: Client, table: OutboxTable, connect: Callable[[], Any]) -> None:
         self._client, self._table, self._connect = client, table, connect
-        self._thread = WatchedThread("quorate-outbox", self._run, self._failed)
+        self._stop = StopFlag()
+        self._thread = WatchedThread("quorate-outbox", self._run, self._failed, wake=self._stop.set)
         self._database_outage = _OutageLog("the database")
         self._cluster_outage = _OutageLog("the cluster")
 
@@ -81,10 +83,7 @@ class Relay:
 
     def run(self) -> None:
         """Run the relay in the foreground until SIGTERM or SIGINT. Call this from the main thread."""
-        stopping = self._thread.stopping
-        before = {
-            signum: signal.signal(signum, lambda *_: stopping.set()) for signum in (signal.SIGTERM, signal.SIGINT)
-        }
+        before = {signum: signal.signal(signum, self._stop.set) for signum in (signal.SIGTERM, signal.SIGINT)}
         try:
             self._run()
         finally:
@@ -105,10 +104,9 @@ class Relay:
 
     def _run(self) -> None:
         """Run rounds until the relay is stopped, reconnecting after any error."""
-        stopping = self._thread.stopping
         database: Database | None = None
         pause_s = 0.0
-        while not stopping.wait(pause_s):
+        while not self._stop.wait(pause_s):
             try:  # each driver has its own exception classes
                 if database is None:
                     database = database_of(self._connect())

@@ -29,6 +29,7 @@ from quorate.cluster.cli.monitoring.doctor import print_findings
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_either
 from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
+from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
@@ -140,10 +141,10 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
 
 def _run(settings: NodeSettings, *, json_output: bool) -> None:
     """Install the signal handlers and serve. The first signal during startup interrupts it with `_StoppedEarly`."""
-    stop, is_started = threading.Event(), threading.Event()
+    stop, is_started = StopFlag(), threading.Event()
 
     def on_signal(signum: int, frame: FrameType | None) -> None:
-        if not is_started.is_set() and not stop.is_set():
+        if not is_started.is_set() and not stop.is_set:
             stop.set()
             raise _StoppedEarly
         stop.set()
@@ -156,7 +157,7 @@ def _run(settings: NodeSettings, *, json_output: bool) -> None:
         logging.getLogger(__name__).info("node_stopped_while_it_started")
 
 
-def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.Event, *, json_output: bool) -> None:
+def _serve(settings: NodeSettings, stop: StopFlag, is_started: threading.Event, *, json_output: bool) -> None:
     """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
     from quorate.cluster.node.core_affinity import CoreAffinity
@@ -212,7 +213,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
     except QuorateError:
         raise
     except Exception as error:  # from a handler module, the broker or the disk; the traceback goes to the log
-        if stop.is_set() and not is_started.is_set():  # C code may replace `_StoppedEarly` with another error
+        if stop.is_set and not is_started.is_set():  # C code may replace `_StoppedEarly` with another error
             raise _StoppedEarly from None
         logging.getLogger(__name__).debug("node_did_not_start", exc_info=True)
         raise error_exit(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
@@ -221,7 +222,7 @@ def _serve(settings: NodeSettings, stop: threading.Event, is_started: threading.
             running.stop(settings.grace_s, after_tasks=lambda: server.stop(1.0))  # running tasks may use the API
             if web is not None:
                 web.stop()
-            _force_exit_soon(0 if stop.is_set() and not running.failed.is_set() else EXIT_FAILED)
+            _force_exit_soon(0 if stop.is_set and not running.failed.is_set() else EXIT_FAILED)
     if running.failed.is_set():
         why = str(running.failure) or type(running.failure).__name__  # a MemoryError has no message
         raise error_exit(f"node {settings.name} failed: {why}", EXIT_FAILED)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import signal
-import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated
@@ -15,6 +14,7 @@ from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
+from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.definition import about, help_of, option
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
@@ -65,10 +65,10 @@ def worker(
 
     add_cwd_to_path()
     log_to_stderr(log)
-    stop = threading.Event()
+    stop = StopFlag()
 
     for signum in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(signum, lambda *_: stop.set())
+        signal.signal(signum, stop.set)
     modules = [part.strip() for part in settings.handlers.split(",") if part.strip()]
     try:
         token = read_token(settings.token_file)

@@ -5,7 +5,13 @@ clock, randomness, thread, socket, process or environment, directly or through t
 """
 
 LAYERS = (
-    ("cluster/values/", "cluster/atomic_files.py", "cluster/clocks.py", "cluster/watched_thread.py"),
+    (
+        "cluster/values/",
+        "cluster/atomic_files.py",
+        "cluster/clocks.py",
+        "cluster/stop_flag.py",
+        "cluster/watched_thread.py",
+    ),
     ("cluster/kafka/",),
     ("cluster/node/load/", "cluster/node/retries/", "cluster/node/counters.py"),
     ("cluster/node/members/", "cluster/node/history/", "cluster/node/descriptions.py"),
