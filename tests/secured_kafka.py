@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import json
-import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -24,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.consensus import make_authority, make_node_certificate
+from tests.serving import serving
 
 USER, PASSWORD = "alice", 'pa=ss "w#rd\\ 1'
 GUEST, GUEST_PASSWORD = "guest", "guest-secret"
@@ -162,10 +162,8 @@ class TokenServer(BaseHTTPRequestHandler):
 @contextmanager
 def token_endpoint() -> Iterator[str]:
     """Run a `TokenServer` and yield its URL."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), TokenServer) as server:
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+    with ThreadingHTTPServer(("127.0.0.1", 0), TokenServer) as server, serving(server):
         yield f"http://127.0.0.1:{server.server_port}/token"
-        server.shutdown()
 
 
 def _pkcs8(key: Path, password: str = "") -> bytes:

@@ -13,6 +13,7 @@ import pytest
 
 from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
+from tests.serving import serving
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -99,21 +100,20 @@ class PassedOn(socketserver.BaseRequestHandler):
 
 
 def test_a_broker_that_answers_and_goes_away_again_is_waited_for(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
-    with OneAnswerFirst(kafka) as broker:
-        threading.Thread(target=broker.serve_forever, daemon=True).start()
+    with OneAnswerFirst(kafka) as broker, serving(broker):
         command = [QUORATE, "node", *words(tmp_path, kafka=broker.address, prefix=topic_prefix)]
         with subprocess.Popen(
             command, cwd=tmp_path, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True
         ) as started:
-            assert started.stdout is not None
-            assert started.stderr is not None
-            said = next((line for line in started.stderr if "went_away_again" in line), "it ended")
-            broker.healed.set()
-            assert "no Kafka broker answers" in said
-            assert " serves " in started.stdout.readline()
-            started.terminate()
-            assert started.wait(30) == 0
-        broker.shutdown()
+            try:
+                said = next((line for line in started.stderr if "went_away_again" in line), "it ended")
+                broker.healed.set()
+                assert "no Kafka broker answers" in said
+                assert " serves " in started.stdout.readline()
+                started.terminate()
+                assert started.wait(30) == 0
+            finally:
+                started.kill()
 
 
 def test_a_signal_stops_startup_even_if_a_library_masks_its_exception(tmp_path: Path) -> None:
