@@ -73,6 +73,10 @@ class VoteSlots:
         self._counter, self.vote, newest = max(intact, key=lambda slot: slot[0])
         self.vote = _with_end_mark(self.vote, disk.read(SLOT_NAMES[0], _END_MARK_OFFSET, SLOT_BYTES))
         self._files: list[DiskFile] = [disk.open(name) for name in SLOT_NAMES]
+        # A killed process may have left a slot written but not flushed. Overwriting one slot is safe only if the other
+        # is on disk, because a power failure could otherwise tear the first and revert the second.
+        for file in self._files:
+            file.sync()
         if len(intact) == 1 or intact[0][0] != intact[1][0]:  # one slot is corrupt, or their counters differ
             self._rewrite(order=(1 - newest, newest))
 

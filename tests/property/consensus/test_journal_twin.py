@@ -7,6 +7,7 @@ part of these changes, after a kill at least all that was written; term and vote
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import product
 from random import Random
 
 import pytest
@@ -224,3 +225,40 @@ class JournalTwin(RuleBasedStateMachine):
 
 JournalTwin.TestCase.settings = settings(stateful_step_count=40)
 TestJournalBesideAPlainList = JournalTwin.TestCase
+
+
+def test_a_node_starts_after_a_kill_and_then_a_power_cut() -> None:
+    """The kill leaves the second vote slot unflushed, and the power cut tears the first."""
+    state = JournalTwin()
+    state.first_start(seed=132)
+    state.add(sizes=[0])
+    state.sync()
+    state.add(sizes=[0, 0, 0, 0])
+    state.add(sizes=[0, 0, 0, 61])
+    state.cut(back=1)
+    state.add(sizes=[0])
+    state.a_crash_is_near(operations=8, power=False)
+    state.orderly_stop()
+    state.add(sizes=[0])
+    state.sync()
+    state.a_crash_is_near(operations=1, power=True)
+    state.orderly_stop()
+    state.memory_is_the_twin()
+
+
+@pytest.mark.parametrize("killed_at", range(1, 5))
+def test_a_vote_survives_a_kill_at_any_step_and_then_a_power_cut_at_any_step(killed_at: int) -> None:
+    """The power fails during the restart or the next vote. The seed decides what each crash leaves on the disk."""
+    for cut_at, seed in product(range(1, 13), range(25)):
+        state = JournalTwin()
+        state.first_start(seed=seed)
+        state.a_crash_is_near(operations=killed_at, power=False)
+        with pytest.raises(SimulatedCrash):
+            state.storage.journal.setCurrentTerm(1, "a")
+        state.votes.append((1, "a"))
+        state.disk.crash(power=False)
+        state.a_crash_is_near(operations=cut_at, power=True)
+        state._start()
+        journal = state.storage.journal
+        state.votes = [(journal.getCurrentTerm(), journal.getVotedForNodeId())]
+        state.vote("b")
