@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 
 from cluster import Client, ResultGone  # as programs of 0.1 did
+from quorate.celery import Celery
 
 SET_FLAGS, UP = 0x8914, 0x1  # SIOCSIFFLAGS, IFF_UP
 WITHIN_S = 120.0
@@ -37,9 +38,9 @@ def main(release: str, directory: str) -> None:
     quorate("up")
     try:
         addresses = ",".join(node["api"] for node in json.loads(Path("here/cluster.json").read_text())["nodes"])
+        os.environ["QUORATE_API"] = addresses
         with Client(addresses, timeout_s=WITHIN_S) as client:
-            look = {"0.1": look_at_0_1, "0.2": look_at_0_2, "0.3": look_at_0_3, "0.4": look_at_0_4}[release]
-            print(json.dumps(look(client, made, notes)))
+            print(json.dumps(LOOKS[release](client, made, notes)))
     finally:
         quorate("down")
 
@@ -146,6 +147,37 @@ def look_at_0_4(client: Client, made: dict, notes: Path) -> dict:
     found["never ran"] += [key for key in added if key not in runs and key not in ran_before]
     found["ran and must not"] += [key for key in made["metered_done"] + made["purged"] + made["fan_out"] if key in runs]
     return found
+
+
+def look_at_0_5(client: Client, made: dict, notes: Path) -> dict:
+    """This cluster adds dependents, a failed job, a pending `on_dead` task, a paused limit and Celery workflows."""
+    states = partial(states_of, client)
+    found = {
+        "dependents": states([made["total"], *made["chain"], made["unneeded"]]),
+        "behind a paused limit": states(made["vendor"]),
+        "failed job": states([made["fragile"], made["after_fragile"]]),
+    }
+    for subject in ("handler:part", "handler:mark_failed", "handler:double", "limit:vendor"):
+        client.resume(subject)
+    repaired = client.retry_dead(made["after_fragile"], [])
+    client.retry_dead(made["fragile"], [3])
+    added = [*made["parts"], *made["chain"], *made["vendor"]]
+    client.wait([*added, made["unneeded"]], WITHIN_S)
+    found["fan-in"] = client.result(made["total"])
+    found["unneeded"] = states([made["unneeded"]])
+    found["repaired job"] = client.result(repaired, WITHIN_S)
+    workflows = Celery("capsule", broker="quorate://")
+    found["Celery workflows"] = [workflows.AsyncResult(made[name]).get(WITHIN_S) for name in ("chord", "replaced")]
+    found |= look_at_0_4(client, made, notes)
+    found["were waiting"] = sorted({*found["were waiting"], *states(added)})
+    found["runs of on_dead"] = sum(line.startswith("mark_failed ") for line in notes.read_text().splitlines())
+    runs = runs_in(notes)
+    found["never ran"] += [key for key in added if key not in runs]
+    found["ran and must not"] += [key for key in [made["unneeded"]] if key in runs]
+    return found
+
+
+LOOKS = {"0.1": look_at_0_1, "0.2": look_at_0_2, "0.3": look_at_0_3, "0.4": look_at_0_4, "0.5": look_at_0_5}
 
 
 def runs_in(notes: Path) -> Counter[int]:

@@ -23,6 +23,7 @@ STORED_AT = {
     "0.2": Path("/tmp/quorate-capsule-2"),
     "0.3": Path("/tmp/quorate-capsule-3"),
     "0.4": Path("/tmp/quorate-capsule-4"),
+    "0.5": Path("/tmp/quorate-capsule-5"),
 }  # clusters remember their paths
 # Each cluster's longest delay and its idempotency key end one year after it was stored.
 YEAR_ENDS_AT = {
@@ -30,15 +31,29 @@ YEAR_ENDS_AT = {
     "0.2": datetime(2027, 12, 25, 18, 49, tzinfo=UTC),
     "0.3": datetime(2027, 12, 26, 23, 18, tzinfo=UTC),
     "0.4": datetime(2027, 12, 29, 23, 32, tzinfo=UTC),
+    "0.5": datetime(2027, 12, 31, 10, 54, tzinfo=UTC),
 }
 SINCE_0_3 = {"typed result": ["Parcel", 5, "Europe/Berlin"], "out of order": []}
 SINCE_0_4 = {
+    **SINCE_0_3,
     "paused tenants": ["waiting"],
     "override is known": True,
     "fan-out is known": datetime.now(UTC) < YEAR_ENDS_AT["0.4"],
     "burst is open": True,
     "debounced results": [4, 9],
     "purged": ["cancelled"],
+}
+SINCE_0_5 = {
+    **SINCE_0_4,
+    "fan-out is known": datetime.now(UTC) < YEAR_ENDS_AT["0.5"],
+    "dependents": ["waiting"],
+    "behind a paused limit": ["waiting"],
+    "failed job": ["dead"],
+    "fan-in": ["acme", sum(number * number for number in range(30))],
+    "unneeded": ["cancelled"],
+    "repaired job": ["", 3],
+    "Celery workflows": [180, 12],
+    "runs of on_dead": 1,
 }
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
@@ -77,7 +92,9 @@ def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
     }
 
 
-@pytest.mark.parametrize(("release", "added"), [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_3 | SINCE_0_4)])
+@pytest.mark.parametrize(
+    ("release", "added"), [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_4), ("0.5", SINCE_0_5)]
+)
 def test_a_later_cluster_opens_whole(kafka_parts: None, release: str, added: dict) -> None:
     found = opened(release, STORED_AT[release])
     late_retry, result = found.pop("retrying_late"), found.pop("result")

@@ -80,8 +80,8 @@ def assert_each_runs_once(client: Client, keys: list[int], effects: Path) -> Non
     assert {key: lines for key, lines in runs.items() if len(lines) > 1} == {}
 
 
-@pytest.mark.parametrize("release", ["0.4"])
-def test_limits_and_debouncing_work_throughout_an_upgrade_and_a_rollback(
+@pytest.mark.parametrize("release", ["0.4", "0.5"])
+def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollback(
     release: str, members: list[VersionedNode], tmp_path: Path
 ) -> None:
     effects = tmp_path / "effects"
@@ -97,6 +97,8 @@ def test_limits_and_debouncing_work_throughout_an_upgrade_and_a_rollback(
         frozen = client.options(tenant="frozen", unique_scope="report")
         paused = frozen.submit_many("at_least_once", [call] * 3).keys
         burst = client.options(debounce_key="open", delay_s=3600).submit("at_least_once", *call).key
+        has_dependents = release != "0.4"
+        dependents = [client.options(after=paused).submit("at_least_once", *call).key] if has_dependents else []
         added: list[int] = []
         with steady_submits(client, effects) as keys:
             for member, version in [(first, "today"), (second, "today"), (last, "today"), (second, release)]:
@@ -106,13 +108,15 @@ def test_limits_and_debouncing_work_throughout_an_upgrade_and_a_rollback(
                 with Client(member.api, timeout_s=WITHIN_S) as restarted:
                     added += restarted.options(tenant="acme").submit_many("exactly_once", [call] * 6).keys
                     added.append(restarted.options(debounce_key="doc").submit("at_least_once", *call).key)
+                    if has_dependents:
+                        added.append(restarted.options(after=added[-2:-1]).submit("at_least_once", *call).key)
                     assert "at_least_once" in {queue.handler for queue in restarted.queues().queues}
                 client.wait([*added, *keys[-3:]], WITHIN_S)
         assert frozen.submit_many("at_least_once", [call] * 3).keys == paused
-        assert not any((effects / str(key)).exists() for key in [*paused, burst])
+        assert not any((effects / str(key)).exists() for key in [*paused, *dependents, burst])
         assert client.options(debounce_key="open").submit("at_least_once", *call).key == burst
         client.resume("tenant:frozen")
-        assert_each_runs_once(client, [*keys, *added, *paused, burst], effects)
+        assert_each_runs_once(client, [*keys, *added, *paused, *dependents, burst], effects)
 
 
 @pytest.mark.parametrize("release", ["0.3"])

@@ -44,13 +44,7 @@ class VersionedNode:
         self._handlers = handlers
         self.name, self.listen, self.api = folder.name, listen, api
         self.data_dir, self._log = folder, folder.with_suffix(".log")
-        self._modules = {
-            "0.1": ("cluster.cli.main", released),
-            "0.2": ("quorate.cluster.cli.main", released),
-            "0.3": ("quorate.cluster.cli.main", released),
-            "0.4": ("quorate.cluster.cli.main", released),
-            "today": ("quorate.cluster.cli.main", ROOT),
-        }
+        self._released = released
         self._arguments = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
         self._arguments += ["--handlers", "rolling", "--workers", "1", *options]
         self._process: subprocess.Popen[bytes] | None = None
@@ -60,7 +54,8 @@ class VersionedNode:
         return self._process is not None
 
     def start(self, version: str = "today") -> None:
-        module, path = self._modules[version]
+        module = "cluster.cli.main" if version == "0.1" else "quorate.cluster.cli.main"
+        path = ROOT if version == "today" else self._released
         paths = f"{path}{os.pathsep}{self._handlers}"
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
