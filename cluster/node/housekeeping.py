@@ -97,6 +97,7 @@ class Housekeeping:
             dead=self.dead.unsettled_count() or 0,
             has_waiters=self.flow.has_waiters,
             older_than={release: self.context.others.older_than(release) for release in RELEASES},
+            protocols=self.context.others.protocols,
             progress={
                 one.key: ProgressView(done=one.done, total=one.total, note=one.note)
                 for one in self.reports.newest(PROGRESS_MAX)

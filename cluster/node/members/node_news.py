@@ -55,7 +55,9 @@ class NodeNews:
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
-        older_than: The results of `OtherNodes.older_than`, for the releases that the node knows.
+        older_than: The results of `OtherNodes.older_than`, for the releases that the node knows. Non-voting nodes
+            before version 0.6 rely on them.
+        protocols: The link protocol of each other open session, where known. It is None before version 0.6.
     """
 
     name: str = ""
@@ -76,6 +78,7 @@ class NodeNews:
     dead: int = 0
     has_waiters: bool = False
     older_than: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    protocols: Mapping[int, int] | None = None
 
 
 def encode_news(news: NodeNews) -> bytes:
@@ -86,6 +89,7 @@ def encode_news(news: NodeNews) -> bytes:
         "api": news.api,
         "waiters": news.has_waiters,
         **{name: news.older_than.get(release) for release, (_, name) in RELEASES.items()},
+        "protocols": None if news.protocols is None else list(news.protocols.items()),
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "absent": list(news.absent[:HANDLERS_MAX]),
@@ -176,6 +180,7 @@ def decode_news(status: bytes) -> NodeNews:
     try:
         data = json.loads(status or b"{}")
         index = _decode_index(*data["index"]) if "index" in data else IndexSummary()
+        protocols = data.get("protocols")
         return NodeNews(
             name=str(data.get("name", "")),
             api=str(data.get("api", "")),
@@ -200,6 +205,7 @@ def decode_news(status: bytes) -> NodeNews:
                 for release, (_, name) in RELEASES.items()
                 if data.get(name) is not None
             },
+            protocols=None if protocols is None else {int(session): int(protocol) for session, protocol in protocols},
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))

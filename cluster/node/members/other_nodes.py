@@ -6,9 +6,12 @@ receives them.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from quorate.cluster.node.members.cluster_version import RELEASES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
+from quorate.cluster.node.members.node_versions import NodeVersions
 from quorate.consensus import KeyService
 
 STATUS_EXPIRES_S = 10.0  # a node that is silent for longer is ignored
@@ -20,12 +23,14 @@ class OtherNodes:
 
     Attributes:
         are_upgraded: Whether no node was older than 0.4 at the last `refresh`.
+        protocols: The link protocols that were known at the last `refresh`, by session; see `node_versions.py`.
     """
 
     def __init__(self, ledger: KeyService) -> None:
         self._ledger = ledger
         self._directory = EMPTY_DIRECTORY  # replaced as a whole
         self.are_upgraded = False
+        self.protocols: Mapping[int, int] = {}  # replaced as a whole
 
     def news(self) -> list[NodeNews]:
         """Return the status that each node has recently broadcast."""
@@ -40,23 +45,29 @@ class OtherNodes:
         """Return the nodes that run, or may run, a version before this one of the `RELEASES`.
 
         The first use of a feature that the release added must wait until there are none, because it shuts them out. A
-        node that is down does not count once its session has closed.
+        silent node counts if it was old when last seen, or if no node has seen it, but only until its session closes.
         """
         protocol_min, _ = RELEASES[release]
+        versions = self._versions()
+        if not versions.older_than(protocol_min, [self.protocols]):
+            return []  # the usual case, in which no status has to be decoded
+        statuses = self.news()
+        known = [self.protocols, *(news.protocols or {} for news in statuses)]
+        older = versions.older_than(protocol_min, known)
+        # Voters before version 0.6 report only their result, on which a non-voting node relies for unknown sessions.
+        results = [news.older_than.get(release) for news in statuses if news.protocols is None]
+        if results and None not in results and self._ledger.statistics().node not in self._ledger.members():
+            unknown = {versions.sessions[each] for each in versions.sessions.keys() - versions.protocols(known).keys()}
+            older -= unknown.difference(*filter(None, results))
+        return sorted(older)
+
+    def _versions(self) -> NodeVersions:
         ledger, own = self._ledger, self._ledger.statistics().node
-        protocols = ledger.peer_protocols()
-        found = {peer for peer, protocol in protocols.items() if protocol < protocol_min}
-        if own in ledger.members():
-            return sorted(found | {each.node for each in ledger.sessions() if each.open} - {own, *protocols})
-        # A non-voting node is connected only to the voters, so it relies on their reports.
-        statuses = ledger.peer_status()
-        for voter in protocols:
-            reported = decode_news(statuses[voter][1]).older_than.get(release) if voter in statuses else None
-            found.update([voter] if reported is None else reported)
-        return sorted(found - {own})
+        sessions = {each.number: each.node for each in ledger.sessions() if each.open and each.node != own}
+        return NodeVersions(sessions, ledger.peer_protocols())
 
     def refresh(self) -> list[NodeNews]:
-        """Update the directory, and return the current statuses of connected nodes, newest first.
+        """Update the directory and the versions, and return the current statuses of connected nodes, newest first.
 
         A disconnected node may be back soon, so its handlers stay in the directory for a while.
         """
@@ -64,5 +75,6 @@ class OtherNodes:
         statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._ledger.peer_status().items())
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
         self._directory = HandlerDirectory.of([news for _, _, news in recent])
+        self.protocols = self._versions().protocols([self.protocols, *(news.protocols or {} for _, _, news in recent)])
         self.are_upgraded = not self.older_than("0.4")
         return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

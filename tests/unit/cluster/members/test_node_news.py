@@ -38,6 +38,7 @@ def test_news_arrive_as_they_were_told() -> None:
         ),
         delayed=0,
         has_waiters=True,
+        protocols={7: 4},
         progress={3: ProgressView(done=1.0, total=None, note="é"), 4: ProgressView(done=1.0, total=2.0, note="")},
     )
     assert decode_news(encode_news(news)) == news
