@@ -67,20 +67,22 @@ class SubmitRequest(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[NewTask, _Mapping]]] = ..., are_similar: _Optional[bool] = ...) -> None: ...
 
 class Submitted(_message.Message):
-    __slots__ = ("key", "code", "error", "retry_after_s", "was_bound", "warning")
+    __slots__ = ("key", "code", "error", "retry_after_s", "was_bound", "warning", "is_writing")
     KEY_FIELD_NUMBER: _ClassVar[int]
     CODE_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     RETRY_AFTER_S_FIELD_NUMBER: _ClassVar[int]
     WAS_BOUND_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
+    IS_WRITING_FIELD_NUMBER: _ClassVar[int]
     key: int
     code: str
     error: str
     retry_after_s: float
     was_bound: bool
     warning: str
-    def __init__(self, key: _Optional[int] = ..., code: _Optional[str] = ..., error: _Optional[str] = ..., retry_after_s: _Optional[float] = ..., was_bound: _Optional[bool] = ..., warning: _Optional[str] = ...) -> None: ...
+    is_writing: bool
+    def __init__(self, key: _Optional[int] = ..., code: _Optional[str] = ..., error: _Optional[str] = ..., retry_after_s: _Optional[float] = ..., was_bound: _Optional[bool] = ..., warning: _Optional[str] = ..., is_writing: _Optional[bool] = ...) -> None: ...
 
 class SubmitResponse(_message.Message):
     __slots__ = ("tasks", "submit_port")

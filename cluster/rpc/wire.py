@@ -112,7 +112,7 @@ def submitted_to_message(answers: Iterable[Submitted]) -> pb.SubmitResponse:
         if one.error is None:
             add(key=one.key, was_bound=one.was_bound, warning=one.warning or None)
         else:
-            add(key=one.key, code=one.code, error=one.error, retry_after_s=one.retry_after_s)
+            add(key=one.key, code=one.code, error=one.error, retry_after_s=one.retry_after_s, is_writing=one.is_writing)
     return response
 
 
@@ -123,7 +123,13 @@ def submitted_from_message(message: pb.Submitted) -> Submitted:
         return Submitted(key=message.key, error=DEBOUNCING_NEEDS_UPGRADE, code="unavailable")
     if message.error.startswith(f"priority '{AFTER_PREFIX}"):
         return Submitted(key=message.key, error=AFTER_NEEDS_UPGRADE, code="unavailable")
-    return Submitted(key=message.key, error=message.error, code=message.code, retry_after_s=message.retry_after_s)
+    return Submitted(
+        key=message.key,
+        error=message.error,
+        code=message.code,
+        retry_after_s=message.retry_after_s,
+        is_writing=message.is_writing,
+    )
 
 
 def status_to_message(value: TaskStatus) -> pb.TaskStatus:

@@ -122,6 +122,8 @@ class Submitted:
         was_bound: Whether the submit was a duplicate. If so, `key` is that of the earlier task with this `unique`
             value. A debounced submit is a duplicate if it joined an existing task.
         warning: Why an accepted task may not do what the caller intended, or empty.
+        is_writing: For `"unavailable"`, whether the node is still writing the task to a Kafka that is slow but working.
+            Submit it to the same node again, which then waits for that write instead of adding another.
     """
 
     key: int
@@ -130,6 +132,7 @@ class Submitted:
     retry_after_s: float = 0.0
     was_bound: bool = False
     warning: str = ""
+    is_writing: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import enum
 import logging
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -33,6 +34,8 @@ ADVICE = {
     "TIMED_OUT": "check the load of the brokers, their quotas and their tiered storage",
     "MSG_TIMED_OUT": "check that the partitions have leaders and enough in-sync replicas",
 }
+QUOTA_ADVICE = "raise the quota of this node's Kafka user or client ID"
+CAUSED_BY_QUOTAS = ("QUEUE_FULL", "TIMED_OUT", "MSG_TIMED_OUT")  # the reasons that a known quota explains
 
 _log = logging.getLogger(__name__)
 
@@ -96,6 +99,7 @@ class KafkaProblems:
         self._clock, self._lock = clock, threading.Lock()
         self._failures: dict[_Key, _Failure] = {}
         self._next_log_at: dict[tuple[Action, str], float] = {}
+        self._stored_at = self._throttled_until = -math.inf
 
     def report(self, action: Action, topic: str, reason: str, why: str, forgotten_s: float = FORGOTTEN_S) -> None:
         """Note a failure. `reason` is a short code, and `why` explains it. `topic` is "" for Kafka as a whole."""
@@ -115,14 +119,25 @@ class KafkaProblems:
     def report_error(self, action: Action, topic: str, error: KafkaError, forgotten_s: float = FORGOTTEN_S) -> None:
         """Note an error that Kafka or its client library returned."""
         reason = error.name().lstrip("_")
-        why = f"{error.str()}; {ADVICE.get(reason, 'see the log of the broker')}"
-        self.report(action, topic, reason, why, forgotten_s)
+        advice = ADVICE.get(reason, "see the log of the broker")
+        if reason in CAUSED_BY_QUOTAS and self._clock() < self._throttled_until + SLOW_FORGOTTEN_S:
+            advice = f"a broker enforces a quota; {QUOTA_ADVICE}"
+        self.report(action, topic, reason, f"{error.str()}; {advice}", forgotten_s)
 
     def throttled(self, event: ThrottleEvent) -> None:
         """Note that a broker has delayed a request. This is the `throttle_cb` of a client."""
         if event.throttle_time > 0:
-            why = f"broker {event.broker_id} enforces a quota; raise the quota of this node's Kafka user or client ID"
+            self._throttled_until = max(self._throttled_until, self._clock() + event.throttle_time)
+            why = f"broker {event.broker_id} enforces a quota; {QUOTA_ADVICE}"
             self.report(Action.TRANSFER, "", "QUOTA", why, SLOW_FORGOTTEN_S)
+
+    def note_stored(self) -> None:
+        """Note that Kafka has acknowledged a record."""
+        self._stored_at = self._clock()
+
+    def has_served_since(self, moment: float) -> bool:
+        """Return whether Kafka has stored a record since `moment`, or has made this node wait because of a quota."""
+        return max(self._stored_at, self._throttled_until) >= moment
 
     def resolve(self, action: Action | None = None, topic: str | None = None) -> None:
         """Forget the failures of this action and topic. None stands for any."""

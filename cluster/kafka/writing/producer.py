@@ -10,7 +10,7 @@ import contextlib
 import math
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Hashable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -22,7 +22,9 @@ from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import FORGOTTEN_S, SLOW_FORGOTTEN_S, Action, KafkaProblems
 from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, key_group_size, partition_of
+from quorate.cluster.kafka.writing.writes_in_flight import UNANSWERED, Delivery, WritesInFlight, await_reasons
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.refusals import STILL_WRITING
 
 PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the wait for more records to batch, which triples the throughput under load
@@ -66,7 +68,8 @@ class TaskProducer:
     the first request from a producer that it does not know.
 
     With `partition_counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in
-    use, and shares the partition counts of that other producer. Failed writes are reported to `problems`.
+    use, and shares the partition counts and the writes in flight of that other producer. Failed writes are reported to
+    `problems`.
     """
 
     def __init__(
@@ -105,6 +108,7 @@ class TaskProducer:
             {} if partition_counts_from is None else partition_counts_from._partition_counts
         )
         self._reported_counts: dict[str, int] = {}
+        self.in_flight: WritesInFlight = partition_counts_from.in_flight if partition_counts_from else WritesInFlight()
         # Sends that wait for their topic's partition count.
         self._held: list[_HeldSend] = []
         self._held_records, self._held_lock = 0, threading.Lock()
@@ -199,39 +203,39 @@ class TaskProducer:
             on_answers([(index, _reason(error)) for index, error in refused])
 
     def produce_many(
-        self, records: Sequence[tuple[str, bytes, bytes]], *, timeout_s: float, partition: int | None = None
+        self,
+        records: Sequence[tuple[str, bytes, bytes]],
+        *,
+        timeout_s: float,
+        partition: int | None = None,
+        names: Sequence[Hashable] = (),
     ) -> list[str | None]:
-        """Send (topic, key, value) records and wait up to `timeout_s`. Return None or an error for each record."""
-        reasons: list[str | None] = ["no acknowledgement from Kafka in time"] * len(records)
-        if not records:
-            return reasons
+        """Send (topic, key, value) records and wait up to `timeout_s`. Return None or an error for each record.
+
+        With `names`, one per record, a record that repeats an earlier one joins that write (`writes_in_flight.py`).
+        Its error is `STILL_WRITING` if time ran out although Kafka is storing this producer's records.
+        """
+        started_at = time.monotonic()
+        own, joined = self.in_flight.begin(names, started_at) if names else (Delivery(len(records)), {})
+        new = [record for index, record in enumerate(records) if index not in joined] if joined else records
         indexes_by_topic: dict[str, list[int]] = {}
-        for index, (topic, _, _) in enumerate(records):
+        for index, (topic, _, _) in enumerate(new):
             indexes_by_topic.setdefault(topic, []).append(index)
-        unanswered = len(records)
-        lock, all_answered = threading.Lock(), threading.Lock()
-        all_answered.acquire()  # used as an event: the last answer releases it
-
-        def answer(topic_indexes: list[int], answers: list[Answer]) -> None:
-            nonlocal unanswered
-            with lock:
-                for index, reason in answers:
-                    reasons[topic_indexes[index]] = reason
-                unanswered -= len(answers)
-                if unanswered == 0:
-                    all_answered.release()
-
-        for topic, topic_indexes in indexes_by_topic.items():
-            self.send(topic, [records[index][1:] for index in topic_indexes], partial(answer, topic_indexes), partition)
-        all_answered.acquire(timeout=max(0.0, timeout_s))
-        with lock:
-            return list(reasons)
+        for topic, indexes in indexes_by_topic.items():
+            self.send(topic, [new[index][1:] for index in indexes], partial(own.answer, indexes), partition)
+        reasons = await_reasons(own, joined, time.monotonic() + timeout_s)
+        if names:
+            self.in_flight.end(names, reasons, own, time.monotonic())
+            if UNANSWERED in reasons and self._problems.has_served_since(started_at):
+                return [STILL_WRITING if reason is UNANSWERED else reason for reason in reasons]
+        return reasons
 
     def renew(self, replaced: Collection[str]) -> None:
         """Continue with a new client, because these topics were replaced (`topic_watch.py`). This does not wait."""
         for topic in replaced:
             self._partition_counts.pop(topic, None)
             self._reported_counts.pop(topic, None)
+        self.in_flight.clear()
         self._is_client_outdated = True
         if self._for_smaller_batches is not None:
             self._for_smaller_batches.renew(replaced)
@@ -359,6 +363,8 @@ class TaskProducer:
         self._sends_with_reports.clear()
         for reports in answered:
             send, (answers, failures) = reports.send, reports.take()
+            if answers:
+                self._problems.note_stored()
             for error, indexes in failures:
                 if (other := self._second_chance(error)) is not None:
                     other.send(*send.only(indexes))

@@ -34,6 +34,7 @@ from typing import Any, NamedTuple
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.values.formats.envelope import encode_key
+from quorate.cluster.values.refusals import STILL_WRITING
 from quorate.consensus import ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
@@ -72,6 +73,7 @@ class Stored(NamedTuple):
         was_stored_again: Whether that binding was unconfirmed, so the record was stored again.
         error: Why the record was not stored. The caller should retry.
         is_full: Whether the error is that the task's order has reached a limit.
+        is_writing: See `Submitted.is_writing`.
     """
 
     key: int
@@ -79,14 +81,20 @@ class Stored(NamedTuple):
     was_stored_again: bool = False
     error: str | None = None
     is_full: bool = False
+    is_writing: bool = False
 
 
 def bind_and_store(
-    ledger: KeyService, producer: TaskProducer, tasks: Sequence[ToStore], *, timeout_s: float
+    ledger: KeyService,
+    producer: TaskProducer,
+    tasks: Sequence[ToStore],
+    *,
+    timeout_s: float,
+    joins_writes: bool = False,
 ) -> list[Stored]:
     """Take the three steps for a batch of tasks, and return one result for each item of `tasks`.
 
-    `producer` must use `acks=all`.
+    `producer` must use `acks=all`. With `joins_writes`, a task whose key is being written waits for that write.
     """
     deadline = time.monotonic() + timeout_s
 
@@ -99,10 +107,12 @@ def bind_and_store(
 
     # Step 2: write the records to Kafka.
     records = [(task.topic, encode_key(key), task.record) for key, task in pending.items()]
-    reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
+    names = list(pending) if joins_writes else ()
+    reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()), names=names)
     for key, reason in zip(list(pending), reasons, strict=True):
         if reason is not None:
-            failed[key] = Stored(key, error=f"Kafka did not acknowledge task {key} ({reason}): submit it again")
+            error = f"Kafka did not acknowledge task {key} ({reason}): submit it again"
+            failed[key] = Stored(key, error=error, is_writing=reason == STILL_WRITING)
             del pending[key]
 
     # Step 3: confirm. Orders come first, because a submit that finds its value confirmed does nothing more.

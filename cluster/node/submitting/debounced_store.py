@@ -16,7 +16,7 @@ from quorate.cluster.values.formats.delayed_record import Delayed
 from quorate.cluster.values.formats.envelope import REVISION, decode_envelope, encode_envelope
 from quorate.cluster.values.log.delay_tiers import due_ms
 from quorate.cluster.values.log.topics import DUE
-from quorate.cluster.values.refusals import order_of, tenant_digest
+from quorate.cluster.values.refusals import STILL_WRITING, order_of, tenant_digest
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.cluster.values.timing import WhenDue
 
@@ -27,11 +27,16 @@ TABLE_IS_FULL = f"the cluster has {BURSTS_MAX:,} unfinished debounced tasks: sub
 
 
 class Debounced(NamedTuple):
-    """A validated task, its envelope without a revision, and its lane. `task.key` is the submit key, or 0."""
+    """A validated task, its envelope without a revision, and its lane. `task.key` is the submit key, or 0.
+
+    `earlier` is the join of an earlier request for this submit, whose write is in flight. The submit continues from
+    there, as that request would have.
+    """
 
     task: NewTask
     envelope: bytes
     lane: str = ""
+    earlier: Joined | None = None
 
 
 class Command(NamedTuple):
@@ -41,9 +46,13 @@ class Command(NamedTuple):
 
 
 class Write(NamedTuple):
-    """Store each (key, record) in a delay tier with `acks=all`. Send back None for each, or the reason for its failure."""
+    """Store each (key, record) in a delay tier with `acks=all`. Send back None for each, or the reason for its failure.
+
+    `covered` has, for each record, the joins of its submits by submit key. The last join has the record's revision.
+    """
 
     records: Sequence[tuple[int, Delayed]]
+    covered: Sequence[Sequence[tuple[int, Joined]]]
 
 
 class LedgerFailed(Exception):
@@ -83,9 +92,9 @@ def store_debounced(submits: Sequence[Debounced], now_ms: Callable[[], int], is_
     try:
         for first in range(0, len(submits), ROWS_MAX):
             part = dict(enumerate(submits[first : first + ROWS_MAX], first))
-            for _ in range(ROUNDS_MAX):
+            for number in range(ROUNDS_MAX):
                 if pending := {index: submit for index, submit in part.items() if index not in answers}:
-                    yield from _round(pending, answers, now_ms(), is_doomed)
+                    yield from _round(pending, answers, now_ms(), is_doomed, is_first=not number)
             if any(index not in answers or answers[index].error for index in part):
                 break  # the caller repeats the failed submits, which must not replace the arguments of later ones
         why = "it, or an earlier submit of this call, could not join a task"
@@ -95,15 +104,14 @@ def store_debounced(submits: Sequence[Debounced], now_ms: Callable[[], int], is_
 
 
 def _round(
-    submits: Mapping[int, Debounced], answers: dict[int, Submitted], now_ms: int, is_doomed: IsDoomed
+    submits: Mapping[int, Debounced], answers: dict[int, Submitted], now_ms: int, is_doomed: IsDoomed, *, is_first: bool
 ) -> Generator[Command | Write, Any, None]:
     """Take the three steps once, and add to `answers` unless a submit must join again."""
 
     def fail(indexes: Sequence[int], why: str, **fields: Any) -> None:
         answers.update((index, replace(_failed(submits[index], why), **fields)) for index in indexes)
 
-    rows = [(order_of(task), task.key, due_ms(0, task.max_delay_s)) for task, _, _ in submits.values()]
-    joins = {index: Joined(*fields) for index, fields in zip(submits, (yield Command(join(rows, now_ms))), strict=True)}
+    joins = yield from _join(submits, now_ms, is_first)
     groups: dict[int, list[int]] = {}  # the indexes of the submits, by the key of their task
     for index, (key, revision, _, _) in joins.items():
         if not key:
@@ -121,13 +129,16 @@ def _round(
         return
 
     # Only the last submit of each task is stored. Its record covers the others.
-    reasons = yield Write([_revision(submits[last], joins[last], now_ms) for *_, last in groups.values()])
+    reasons = yield Write(
+        [_revision(submits[last], joins[last], now_ms) for *_, last in groups.values()],
+        [[(submits[index].task.key, joins[index]) for index in indexes] for indexes in groups.values()],
+    )
     stored: list[tuple[int, Joined]] = []
     for indexes, reason in zip(groups.values(), reasons, strict=True):
         if reason is None:
             stored += ((index, joins[indexes[-1]]) for index in indexes)
         else:
-            fail(indexes, f"Kafka did not acknowledge it ({reason})")
+            fail(indexes, f"Kafka did not acknowledge it ({reason})", is_writing=reason == STILL_WRITING)
     if not stored:
         return
 
@@ -135,6 +146,26 @@ def _round(
     for (index, last), is_accepted in zip(stored, verdicts, strict=True):
         if is_accepted:
             answers[index] = Submitted(key=last.key, was_bound=joins[index].revision > 1)
+
+
+def _join(
+    submits: Mapping[int, Debounced], now_ms: int, may_continue: bool
+) -> Generator[Command, Any, dict[int, Joined]]:
+    """Return each submit's join. A submit keeps its earlier one unless that would put it before a preceding submit."""
+    joins: dict[int, Joined] = {}
+    rows: dict[int, tuple[int, int, int]] = {}
+    newest: dict[int, Joined | None] = {}  # by order, the join of its last submit so far, or None if that joins now
+    for index, (task, _, _, earlier) in submits.items():
+        order = order_of(task)
+        preceding = newest.get(order, Joined(0))
+        if may_continue and earlier is not None and preceding is not None and preceding < earlier:
+            joins[index] = newest[order] = earlier
+        else:
+            rows[index], newest[order] = (order, task.key, due_ms(0, task.max_delay_s)), None
+    if rows:
+        answers = yield Command(join(rows.values(), now_ms))
+        joins |= {index: Joined(*fields) for index, fields in zip(rows, answers, strict=True)}
+    return dict(sorted(joins.items()))
 
 
 def _revision(submit: Debounced, joined: Joined, now_ms: int) -> tuple[int, Delayed]:

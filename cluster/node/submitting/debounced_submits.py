@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
+import threading
 import time
+from collections import OrderedDict
 from collections.abc import Callable, Container, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -30,6 +32,10 @@ from quorate.cluster.values.refusals import DEBOUNCING_NEEDS_UPGRADE
 from quorate.cluster.values.task import Submitted
 from quorate.consensus import ConsensusError, KeyService
 
+WRITING_MAX = 20_000  # the joins that are kept for repeated requests; without its join, a request writes again
+
+WriteName = tuple[int, int]  # a task's key and a revision
+
 
 @dataclass(eq=False)
 class DebouncedSubmits:
@@ -46,14 +52,24 @@ class DebouncedSubmits:
     cancelling: Callable[[], Container[int]]
     rules: Callable[[], OperatorRules]
 
+    def __post_init__(self) -> None:
+        # By submit key, oldest first: the submit's join, and the name of the write that covers it.
+        self._writing: OrderedDict[int, tuple[Joined, WriteName]] = OrderedDict()
+        self._lock = threading.Lock()
+
     def store(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         """Return an answer for each submit. `deadline` is a time on the monotonic clock."""
         # After its first use, the table keeps older nodes from connecting.
         if self.bursts.is_unused and (older := self.others.older_than("0.4")):
             error = f"{DEBOUNCING_NEEDS_UPGRADE}: upgrade or start {', '.join(older)}"
             return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
-        steps = store_debounced(submits, _now_ms, self._is_doomed)
+        steps = store_debounced([self._continued(submit) for submit in submits], _now_ms, self._is_doomed)
         return run_steps(steps, lambda step: self._perform(step, max(0.1, deadline - time.monotonic())))
+
+    def _continued(self, submit: Debounced) -> Debounced:
+        """Add the join of an earlier request for this submit, if its write can still be joined."""
+        joined, name = self._writing.get(submit.task.key, (None, None))
+        return submit._replace(earlier=joined) if name in self.producer.in_flight else submit
 
     def _is_doomed(self, submit: Debounced, joined: Joined) -> bool:
         return is_doomed(submit, joined, self.cancelling(), self.rules())
@@ -64,12 +80,26 @@ class DebouncedSubmits:
                 return self.ledger.command(step.fields, timeout_s=timeout_s)
             except (ConsensusError, TimeoutError) as error:
                 raise LedgerFailed(why_ledger_failed(self.ledger, error)) from error
+        return self._write(step, timeout_s)
+
+    def _write(self, step: Write, timeout_s: float) -> list[str | None]:
         now_ms = _now_ms()
         records = [
             (delay_topic(self.prefix, tier_s(record.due_ms - now_ms)), encode_key(key), encode_delayed(record))
             for key, record in step.records
         ]
-        return self.producer.produce_many(records, timeout_s=timeout_s)
+        names = [(last.key, last.revision) for *_, (_, last) in step.covered]
+        with self._lock:
+            for name, covered in zip(names, step.covered, strict=True):
+                self._writing.update((key, (joined, name)) for key, joined in covered if key)
+            while len(self._writing) > WRITING_MAX:
+                self._writing.popitem(last=False)
+        reasons = self.producer.produce_many(records, timeout_s=timeout_s, names=names)
+        with self._lock:
+            for name, covered in zip(names, step.covered, strict=True):
+                for key, _ in () if name in self.producer.in_flight else covered:
+                    self._writing.pop(key, None)
+        return reasons
 
 
 def _now_ms() -> int:

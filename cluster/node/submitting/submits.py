@@ -5,7 +5,7 @@
 1. Validate each task, refuse it if the backlog is too large, and choose its topic and queue (`routes.py`). This is
    done once for all tasks with the same handler and options. A refusal is returned as a `Submitted` with an error.
 2. Give each task a key, unless the client has reserved one. Keys come from the ledger (`key_blocks.py`).
-3. Encode the record and write it to Kafka.
+3. Encode the record and write it to Kafka. A repeated submit joins its write in flight (`writes_in_flight.py`).
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
 and `order_key`, which makes the tasks that share it run one at a time. Tasks with a `debounce_key` get their key from
@@ -31,6 +31,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.refusals import (
     DEBOUNCING_NEEDS_UPGRADE,
+    STILL_WRITING,
     encode_new_task,
     order_digest,
     predecessor_refusal,
@@ -86,7 +87,7 @@ class Submits:
         self.update_backlog = routes.update_backlog
         self._lock = threading.Lock()  # for the counts
         # Submits with a `unique` value: "bound" counts new values, and "met" duplicates. "stored_again" counts the
-        # duplicates that were written to Kafka anyway, because the first submit's write had not been confirmed.
+        # duplicates that waited for a write to Kafka, because the first submit's write had not been confirmed.
         self.counters = dict.fromkeys(("unique_bound", "unique_met", "unique_stored_again"), 0)
         self._stored_counts: Counter[str] = Counter()
 
@@ -186,11 +187,16 @@ class Submits:
     ) -> list[Submitted]:
         producer = self._prompt_producer if len(keys) <= PROMPT_RECORDS_MAX else self._producer
         records = list(zip(topics, map(encode_key, keys), values, strict=True))
-        reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()))
+        reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()), names=keys)
         return [
             Submitted(key=key)
             if reason is None
-            else Submitted(key=key, error=NOT_ACKNOWLEDGED.format(key=key, reason=reason), code="unavailable")
+            else Submitted(
+                key=key,
+                error=NOT_ACKNOWLEDGED.format(key=key, reason=reason),
+                code="unavailable",
+                is_writing=reason == STILL_WRITING,
+            )
             for key, reason in zip(keys, reasons, strict=True)
         ]
 
@@ -222,14 +228,18 @@ class Submits:
         self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
     ) -> None:
         """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
-        stored = bind_and_store(self._ledger, self._durable_producer, list(records.values()), timeout_s=timeout_s)
+        stored = bind_and_store(
+            self._ledger, self._durable_producer, list(records.values()), timeout_s=timeout_s, joins_writes=True
+        )
         for (index, request), result in zip(records.items(), stored, strict=True):
             if result.is_full:
                 answers[index] = Submitted(
                     key=request.key, error=result.error, code="resource-exhausted", retry_after_s=FULL_ORDER_RETRY_S
                 )
             elif result.error is not None:  # report the caller's own key, with which it may retry on any node
-                answers[index] = Submitted(key=request.key, error=result.error, code="unavailable")
+                answers[index] = Submitted(
+                    key=request.key, error=result.error, code="unavailable", is_writing=result.is_writing
+                )
             else:
                 answers[index] = Submitted(key=result.key, was_bound=result.was_bound)
         unique_results = [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -14,7 +15,7 @@ from quorate.cluster.node.ordering.bursts import Joined, age, cancel, close, con
 from quorate.cluster.node.ordering.order_upkeep import GENERATION_S, BurstUpkeep, OrderCursor
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.submitting.debounced_store import Command, Debounced, Write, run_steps, store_debounced
-from quorate.cluster.values.refusals import encode_new_task
+from quorate.cluster.values.refusals import STILL_WRITING, encode_new_task
 from quorate.consensus import CommandRefused, Outcome, SingleLedger
 
 pytestmark = pytest.mark.unit
@@ -167,6 +168,28 @@ def test_a_full_table_refuses_only_new_bursts(ledger: Ledger, monkeypatch: pytes
 
     answers = run_steps(store_debounced(submits, lambda: NOW_MS, lambda *_: False), perform)
     assert [(one.code, one.was_bound) for one in answers] == [("", False), ("resource-exhausted", False), ("", True)]
+
+
+@pytest.mark.parametrize(("continued", "revision"), [("ab", 2), ("a", 3), ("b", 4)])
+def test_a_repeated_submit_keeps_its_join_unless_an_earlier_submit_would_then_win(
+    ledger: Ledger, continued: str, revision: int
+) -> None:
+    tasks = {name: replace(new_task("reindex", [name], debounce_key="k"), key=ord(name)) for name in "ab"}
+    submits = [Debounced(task, encode_new_task(task, {}, NOW_MS, 0, with_tenant=True)) for task in tasks.values()]
+    writes: list[Write] = []
+
+    def perform(step: Command | Write) -> Any:
+        if isinstance(step, Command):
+            return ledger.apply(step.fields)
+        writes.append(step)
+        return [STILL_WRITING if len(writes) == 1 else None]
+
+    assert all(one.is_writing for one in run_steps(store_debounced(submits, lambda: NOW_MS, lambda *_: False), perform))
+    joins = {key: joined for key, joined in writes[0].covered[0] if chr(key) in continued}
+    submits = [submit._replace(earlier=joins.get(submit.task.key)) for submit in submits]
+    assert not any(one.error for one in run_steps(store_debounced(submits, lambda: NOW_MS, lambda *_: False), perform))
+    submit_key, last = writes[1].covered[0][-1]
+    assert (chr(submit_key), last.revision) == ("b", revision)
 
 
 def test_a_snapshot_restores_the_table_and_keeps_older_nodes_out(ledger: Ledger) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from confluent_kafka import KafkaError, ThrottleEvent
 
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -46,3 +47,18 @@ def test_a_problem_ends_when_it_is_resolved_or_stops_recurring() -> None:
     assert [one.is_wrong for one in node.problems.current()] == [False], "tasks run without a history"
     node.now += 60
     assert node.problems.current() == []
+
+
+def test_a_known_quota_explains_a_timeout_and_shows_that_kafka_is_serving() -> None:
+    now = 0.0
+    problems = KafkaProblems("broker:9092", lambda: now)
+    assert not problems.has_served_since(0.0)
+    problems.throttled(ThrottleEvent("broker", 1, 8.0))
+    for now in (0.0, 6.0):
+        problems.report_error(Action.WRITE, "q.tasks", KafkaError(KafkaError._MSG_TIMED_OUT))
+        assert problems.has_served_since(now)
+    [problem] = problems.current()
+    assert problem.sentence.endswith(
+        "a broker enforces a quota; raise the quota of this node's Kafka user or client ID"
+    )
+    assert not problems.has_served_since(9.0)
