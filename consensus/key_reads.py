@@ -265,6 +265,11 @@ class KeyReads:
         """The error message while this node's disk is too full to write the ledger, otherwise an empty string."""
         return self._started().replica.raft.log.disk_full or ""
 
+    @property
+    def disagreement(self) -> str:
+        """A message while a connected node belongs to another group or has other voters, otherwise an empty string."""
+        return self._started().replica.raft.agreement.problem
+
     def statistics(self) -> LedgerStatistics:
         """Return this node's Raft state and ledger counters as `LedgerStatistics`."""
         raft = self._started()

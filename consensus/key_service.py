@@ -74,7 +74,8 @@ class KeyService(KeyCalls, KeyReads):
 
     Args:
         listen: This node's `host:port`. Peers connect to it, and it identifies the node.
-        peers: The addresses of the founding members, with or without `listen`. A voter uses its stored
+        peers: The addresses of the founding members, with or without `listen`. All founders need the same list. If
+            the group already exists without this node, the node joins it as with `joining`. A voter uses its stored
             membership instead. A non-voting node also dials them whenever it has no leader.
         data_dir: The directory for this node's log and snapshots. It is created if needed.
         cluster: The name of the group. Nodes with different names refuse each other.
@@ -195,7 +196,8 @@ class KeyService(KeyCalls, KeyReads):
         if not raft.has_session.wait(arguments.timeout(timeout_s)):
             if raft.failure is not None:
                 raise ConsensusError(f"the ledger of {self._listen} stopped: {raft.failure}")
-            raise NoQuorum(f"{self._listen} did not reach a quorum within {timeout_s:g} s: start its peers")
+            advice = self.disagreement or "start its peers"
+            raise NoQuorum(f"{self._listen} did not reach a quorum within {timeout_s:g} s: {advice}")
 
     def stop(self) -> None:
         """Stop the service and unlock the data directory. Calling it again does nothing.
@@ -301,7 +303,7 @@ class KeyService(KeyCalls, KeyReads):
         """Add a voting member to the group. Adding an existing member does nothing.
 
         Args:
-            node: The `listen` address of the new node, which must be running with `joining=True`.
+            node: The `listen` address of the new node, which must be running as a non-voting node.
             timeout_s: Deadline in seconds, including the time that the node needs to catch up.
 
         Returns:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import secrets
 import shutil
 import tempfile
 import time
@@ -24,6 +25,7 @@ from quorate.consensus.raft.recovery import load_membership_history, reconcile_j
 from quorate.consensus.replica.replica import ledger_entry
 from quorate.consensus.storage.directory import IDENTITY_NAME, Storage, lock_directory, open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
+from quorate.consensus.storage.founding import Founding
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import Damaged, FileKind, LogEntry, read_header
 from quorate.consensus.storage.segments import is_segment
@@ -129,6 +131,8 @@ class StoredLedger:
     def begin_anew(self, directory: Path, node: str) -> Path | None:
         """Create a data directory from this copy, for a new group with a single member.
 
+        The group gets a new identity, so it ignores nodes that still have the old group's data.
+
         Args:
             directory: The new data directory. An existing directory is renamed first.
             node: The `host:port` of the only member.
@@ -145,6 +149,7 @@ class StoredLedger:
         self._ledger.members.voters = (node,)
         with self._open_storage(directory, node, founders=(node,)) as storage:
             self._write(storage.snapshots, (node,))
+            storage.store_founding(Founding(secrets.token_hex(8), (node,)))
             _, _, last_term = self._last
             storage.journal.setCurrentTerm(last_term, None)  # the next leader's term must exceed all in the log
         return moved

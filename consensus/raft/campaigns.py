@@ -5,7 +5,7 @@ campaign, and which requests and votes the library gets to see. The rules for pr
 
 Before a node increments its term, it holds a *pre-vote*: it asks the members whether they would elect it. A node that
 is merely cut off thus cannot disturb the others. A node neither campaigns nor votes while its disk is full, and it does
-not campaign unless it is a member.
+not campaign unless it is a member. Nodes with empty logs found a group only if they all presume the same voters (G2).
 
 A node may have lost log entries that it acknowledged, for example if its disk was replaced. Its vote could then elect a
 leader that lacks committed entries. Until it has caught up, its log has the flag `must_catch_up`, and it votes only for
@@ -22,10 +22,12 @@ from __future__ import annotations
 import logging
 from typing import Any
 
+from quorate.consensus.raft.agreement import Agreement
 from quorate.consensus.raft.durable_log import DurableLog
 from quorate.consensus.raft.elections import LogEnd, PreVote, would_vote
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
+from quorate.consensus.raft.messages import nodes_of
 
 LOG = logging.getLogger("quorate.consensus")
 REPORT_MISSING_EVERY_S = 10.0  # how often to report the members whose pre-vote this node still needs
@@ -34,7 +36,8 @@ REPORT_MISSING_EVERY_S = 10.0  # how often to report the members whose pre-vote 
 class Campaigns:
     """One node's election state, for use by the Raft thread. `log` is the node's Raft log."""
 
-    def __init__(self, environment: Environment, library: Library, log: DurableLog) -> None:
+    def __init__(self, environment: Environment, library: Library, log: DurableLog, agreement: Agreement) -> None:
+        self._agreement = agreement
         self._environment, self._library, self._log = environment, library, log
         self._name, self._links, self._clock = environment.node, environment.links, environment.clock
         self.unanimous = False  # whether every member granted the pre-vote for the current campaign
@@ -42,12 +45,13 @@ class Campaigns:
         self._pre_vote = PreVote(self._name)
         self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
         self._leader_seen_at = float("-inf")
+        self.leader_commit_index = 0  # the highest that a leader has sent to this process
         self._next_log_at = self._clock() + REPORT_MISSING_EVERY_S / 5  # allow the peers a moment to start
 
     def may_campaign(self) -> bool:
         """Return whether this node may increment its term after an election timeout. Start a pre-vote if one is due."""
         now, members = self._clock(), self._library.members
-        if self._log.disk_full is not None or self._name not in members:
+        if self._log.disk_full is not None or not self._may_lead():
             self._library.follow(None)  # the leader is silent, even though this node cannot replace it
             return False
         if self.must_campaign:
@@ -63,6 +67,16 @@ class Campaigns:
         self._pre_vote.end()
         return True
 
+    def _may_lead(self) -> bool:
+        """Return whether this node is a voter, and has no evidence that its list of voters is wrong."""
+        members, log = self._library.members, self._log
+        if self._name not in members or self._agreement.is_overruled():
+            return False
+        if log.is_empty() and log.founding is not None:  # the group exists, so this node must not found it again
+            return False
+        # A node that copies the log may pass a time when it was the only voter, and no other node would stop it.
+        return len(members) > 1 or log.end().index >= self.leader_commit_index
+
     def _start_pre_vote(self, members: tuple[str, ...], now: float) -> None:
         self._report_missing_members(now)
         lasts_s = self._environment.election_timeout_s() / 2
@@ -76,6 +90,8 @@ class Campaigns:
             "last_log_index": end.index,
             "last_log_term": end.term,
         }
+        if self._log.is_empty():
+            request["founders"] = list(members)
         for peer in members:
             if peer != self._name:
                 self._links.send(peer, request)
@@ -95,7 +111,8 @@ class Campaigns:
 
     def answer_pre_vote(self, peer: str, message: dict[str, Any]) -> None:
         is_leader = self._library.is_leader()
-        granted = self._log.disk_full is None and would_vote(
+        may_vote = self._log.disk_full is None and self._accepts_founders(nodes_of(message.get("founders")))
+        granted = may_vote and would_vote(
             candidate_term=message["term"],
             candidate_end=LogEnd(message["last_log_term"], message["last_log_index"]),
             own_term=self._library.term,
@@ -111,6 +128,10 @@ class Campaigns:
             "only_if_all": self._log.must_catch_up,
         }
         self._links.send(peer, answer)
+
+    def _accepts_founders(self, founders: tuple[str, ...] | None) -> bool:
+        """Return whether a candidate may found a group with these voters. `None` means that it founds no group."""
+        return founders is None or (self._log.founding is None and self._library.members in ((), founders))
 
     def count_pre_vote(self, peer: str, message: dict[str, Any]) -> None:
         granted, only_if_all = message["granted"], message["only_if_all"]

@@ -24,6 +24,7 @@ from quorate.consensus.raft.library import Library
 from quorate.consensus.raft.membership import MembershipHistory, decode_membership_change
 from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.disk import DiskFull
+from quorate.consensus.storage.founding import Founding
 from quorate.consensus.storage.snapshots import SnapshotHead
 
 LOG = logging.getLogger("quorate.consensus")
@@ -48,6 +49,7 @@ class DurableLog:
         memberships: The history of the Raft group's membership, according to the entries in the log.
         must_catch_up: Whether this node may have lost entries that it acknowledged, for example with its disk. While
             this is set, the node votes only in unanimous elections. The flag is stored on disk.
+        founding: The group's founding record, once this node knows that it is committed.
         disk_full: The error message while the disk is full, otherwise `None`.
         flush_count, flush_s: The number of syncs since the start, and their total duration.
     """
@@ -62,10 +64,11 @@ class DurableLog:
     ) -> None:
         self.journal, self.memberships = storage.journal, memberships
         self.must_catch_up = storage.must_catch_up
+        self.founding = storage.founding
         self.disk_full: str | None = None
         self.urgent = False  # whether the next `flush` must sync, regardless of the sync interval
         self._environment, self._library, self._sync_interval_s = environment, library, sync_interval_s
-        self._clear_must_catch_up_on_disk = storage.caught_up
+        self._storage = storage
         self._is_catch_up_complete = False  # set by `caught_up`, until `flush` has cleared `must_catch_up`
         self._sync_at = self._disk_retry_at = 0.0
         self.flush_count, self.flush_s = 0, 0.0
@@ -75,6 +78,19 @@ class DurableLog:
         """Return the term and index of the last entry."""
         _, index, term = self.journal[-1]
         return LogEnd(term, index)
+
+    def is_empty(self) -> bool:
+        """Return whether the log has only the first entry, with which every log starts."""
+        return self.journal[-1][1] == 1
+
+    def replace_founders(self, voters: tuple[str, ...]) -> None:
+        """Store the voters at the start of a log that is still empty. Raises `DiskFull`."""
+        self._storage.store_founders(voters)
+        self.memberships = MembershipHistory(voters)
+
+    def learn_founding(self, founding: Founding | None) -> None:
+        """Keep a committed founding record, unless one is already known. The next `flush` stores it."""
+        self.founding = self.founding or founding
 
     def add(self, entry: LogEntry) -> None:
         command, index, term = entry
@@ -127,6 +143,8 @@ class DurableLog:
 
     def _write_or_sync(self, now: float) -> None:
         """Sync the journal if that is urgent or due, and otherwise only write it. Complete a catch-up."""
+        if self.founding is not None and self._storage.founding is None:
+            self._storage.store_founding(self.founding)
         if self._is_catch_up_complete:
             self.urgent = True  # the recovered entries must be synced before `must_catch_up` is cleared
         if self.journal.unsynced:
@@ -139,7 +157,7 @@ class DurableLog:
                 self.flush_s = self.flush_s + self._environment.clock() - started_at
                 self.urgent, self._sync_at = False, now + self._sync_interval_s
         if self._is_catch_up_complete:
-            self._clear_must_catch_up_on_disk()
+            self._storage.caught_up()
             self._is_catch_up_complete = self.must_catch_up = False
 
     def suspend_writes(self, full: DiskFull, now: float) -> None:

@@ -45,6 +45,14 @@ class StateMachine(Protocol):
         """Return whether the entry with this proposing process and sequence number has already been applied."""
         ...
 
+    def has_applied_membership_change(self) -> bool:
+        """Return whether the state includes any membership change."""
+        ...
+
+    def connected(self, peer: str) -> None:
+        """Send a ping as the first message on a new link, so that the peer learns which group this node belongs to."""
+        ...
+
     def proposes_soon(self) -> bool:
         """Return whether an entry will follow soon, so that the commit index needs no message of its own."""
         ...

@@ -1,7 +1,8 @@
 """Tracks which nodes are members of the Raft group, and validates changes to that membership.
 
 A change is an entry in the Raft log that lists all members before and after it. The last change in the log applies,
-whether or not it is committed. If the log is truncated and loses a change, the previous membership applies again.
+whether or not it is committed. If the log is truncated and loses a change, the previous membership applies again. A
+change that adds and removes no node only writes the members to the log, for the nodes that have stored other founders.
 
 Two rules make changes safe, and `refusal` enforces both:
 
@@ -98,7 +99,7 @@ def refusal(
         return "the proposing node had not applied the previous change"
     if tuple(sorted(group)) != tuple(sorted(change.before)):
         return f"the members are now {', '.join(group)}"
-    if len(added) + len(removed) != 1 or not change.after:
+    if len(added) + len(removed) > 1 or not change.after:
         return "only one node at a time can be added or removed"
     if leader in removed:
         return "the leader must transfer leadership before it is removed"
@@ -123,6 +124,11 @@ class MembershipHistory:
     def changed_at(self) -> int:
         """The index of the newest record, or 0 if there has never been one."""
         return self._records[-1].index
+
+    @property
+    def has_change(self) -> bool:
+        """Whether the log has a change that no snapshot covers."""
+        return len(self._records) > 1
 
     def at(self, index: int) -> tuple[str, ...]:
         """Return the members as of the entry at `index`."""

@@ -14,12 +14,12 @@ from dataclasses import dataclass
 from typing import Any
 
 from quorate.consensus.raft import messages
+from quorate.consensus.raft.agreement import Agreement
 from quorate.consensus.raft.append_check import Accept, Divergence, Mismatch, check_append, term_at
 from quorate.consensus.raft.campaigns import Campaigns
 from quorate.consensus.raft.durable_log import DurableLog
 from quorate.consensus.raft.environment import Environment, StateMachine
 from quorate.consensus.raft.library import Library, library_node
-from quorate.consensus.raft.peers import Peers
 from quorate.consensus.raft.proposals import Proposals
 from quorate.consensus.raft.replication import Replication
 from quorate.consensus.storage.disk import DiskFull
@@ -36,7 +36,7 @@ class MessageHandlers:
     _library: Library
     _log: DurableLog
     _campaigns: Campaigns
-    _peers: Peers
+    _agreement: Agreement
     _replication: Replication
     _proposals: Proposals
     _snapshots: SnapshotStore
@@ -50,6 +50,8 @@ class MessageHandlers:
         problem = messages.validation_error(message)
         if problem is not None:
             LOG.warning("message_refused node=%s peer=%s: the message %s", self._name, peer, problem)
+            return
+        if not self._agreement.admits(peer, message):
             return
         match message["type"]:
             case "append_entries":
@@ -108,6 +110,7 @@ class MessageHandlers:
             # Record a vote for the leader, in case this node has already voted in this term and lost the record.
             self._campaigns.adopt(term, vote=peer)
         self._campaigns.on_leader_message(peer)
+        self._agreement.follow(peer)
         return self._log.disk_full is None
 
     def _append_entries(self, peer: str, message: dict[str, Any]) -> None:
@@ -117,6 +120,13 @@ class MessageHandlers:
             return
         if not self._accept_leader(peer, message["term"]):
             return
+        self._campaigns.leader_commit_index = max(self._campaigns.leader_commit_index, message["commit_index"])
+        if self._log.is_empty() and message["prev_index"] == 1:
+            try:
+                self._agreement.learn_voters(messages.nodes_of(message.get("voters")))
+            except DiskFull as full:
+                self._log.suspend_writes(full, self._clock())
+                return
         decision = check_append(
             self._log.journal,
             prev_index=message["prev_index"],
@@ -132,7 +142,8 @@ class MessageHandlers:
                 self._acknowledge(peer, message, decision.next_index, success=False)
             case Accept():
                 self._apply_append(decision)
-                if term_at(self._log.journal, decision.commit_index) == message["term"]:
+                has_all = decision.commit_index >= message["commit_index"]  # a long log arrives in several appends
+                if has_all and term_at(self._log.journal, decision.commit_index) == message["term"]:
                     self._log.caught_up()  # this node now has every committed entry, up to one of the current term
                 if not message["quiet"]:  # a quiet append only updates the commit index and needs no answer
                     self._acknowledge(peer, message, decision.next_index, success=True)
@@ -144,7 +155,7 @@ class MessageHandlers:
         for entry in accept.entries:
             self._log.add(entry)
         self._library.commit_index = accept.commit_index
-        self._peers.set_members(self._log.memberships.current)
+        self._agreement.switch_to_logged_voters()
 
     def _acknowledge(self, peer: str, message: dict[str, Any], next_index: int, *, success: bool) -> None:
         """Queue the answer to a leader's message. It is sent after the next flush of the log."""
@@ -193,11 +204,13 @@ class MessageHandlers:
     def _install(self, snapshot: Snapshot) -> None:
         """Install a snapshot that is verified and on disk. Keep the log if it has the snapshot's last entry (B2)."""
         _, index, term = snapshot.head.last
+        was_empty = self._log.is_empty()
+        self._log.learn_founding(snapshot.head.founding)
         if term_at(self._log.journal, index) != term:
             self._log.reset_to_snapshot(snapshot.head)
         self._machine.install(snapshot)
         self._library.restored(index)
-        self._peers.set_members(self._log.memberships.current)
+        self._agreement.switch_to_logged_voters(was_empty=was_empty)
 
     # -- from a follower
 

@@ -17,7 +17,7 @@ from quorate.consensus.raft.append_check import LogEntry
 
 NUMBER_MAX = 1 << 63  # every integer field must be below this
 FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message type
-    "append_entries": {
+    "append_entries": {  # if it starts at the beginning of the log, versions from 0.6 add the field "voters"
         "term": int,
         "number": int,
         "commit_index": int,
@@ -46,6 +46,7 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
     },
     "snapshot_ack": {"term": int, "echo": int, "index": int, "offset": int},
     # Asks whether the sender would be elected. "round" numbers its attempts, and is returned in the answer.
+    # Versions from 0.6 add the field "founders" while the sender's log is empty.
     "pre_vote": {"term": int, "round": int, "last_log_index": int, "last_log_term": int},
     # "only_if_all": the sender must catch up, so its grant counts only if all members grant the pre-vote.
     "pre_vote_answer": {"term": int, "round": int, "granted": bool, "only_if_all": bool},
@@ -57,7 +58,8 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
     # A proposal for the leader. Versions after 0.1 add the optional field "applied", the proposer's applied index.
     "apply_command": {"command": bytes},
     # Pings are not part of Raft. "at" is the sender's clock, which the pong returns to measure the round trip.
-    # "status" is the sender's status, which is opaque here. For "hashes", see `hashes_of`.
+    # "status" is the sender's status, which is opaque here. For "hashes", see `hashes_of`. Versions from 0.6 add the
+    # field "group" (`group_views.py`).
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
     "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on
@@ -93,6 +95,13 @@ def entries_of(message: dict[str, Any]) -> list[LogEntry] | None:
             case _:
                 return None
     return entries
+
+
+def nodes_of(value: Any) -> tuple[str, ...] | None:
+    """Return the sorted addresses in an optional field, or `None` if it is missing or malformed."""
+    if isinstance(value, list) and all(type(node) is str for node in value):
+        return tuple(sorted(set(value)))
+    return None
 
 
 def hashes_of(message: dict[str, Any]) -> list[tuple[int, bytes]]:

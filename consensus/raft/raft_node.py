@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from quorate.consensus.raft.agreement import Agreement
 from quorate.consensus.raft.append_check import first_index
 from quorate.consensus.raft.campaigns import Campaigns
 from quorate.consensus.raft.durable_log import DurableLog
@@ -31,6 +32,7 @@ from quorate.consensus.raft.proposals import Proposals
 from quorate.consensus.raft.recovery import load_membership_history, reconcile_journal
 from quorate.consensus.raft.replication import Replication
 from quorate.consensus.storage.directory import Storage
+from quorate.consensus.storage.founding import founding_in
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.snapshots import Snapshot
 from quorate.consensus.transport.links import Connected, Disconnected, Received
@@ -62,6 +64,8 @@ class RaftNode:
             library.restored(start.head.index)
         interval_s = environment.config.sync_interval_s if sync is SyncMode.INTERVAL else 0.0
         log = DurableLog(environment, library, storage, memberships, interval_s)
+        if start is not None:
+            log.learn_founding(start.head.founding)
         replication = Replication(
             storage.journal,
             storage.snapshots,
@@ -69,15 +73,17 @@ class RaftNode:
             next_index=library.next_index,
             match_index=library.match_index,
             chunk_bytes=environment.config.snapshot_chunk_bytes,
+            voters_at=self.members_at,
         )
         peers = Peers(environment, library, replication)
         proposals = Proposals(environment, library, log, peers, replication, machine)
-        campaigns = Campaigns(environment, library, log)
+        agreement = Agreement(environment, library, log, peers, proposals, machine)
+        campaigns = Campaigns(environment, library, log, agreement)
         self._handlers = MessageHandlers(
-            environment, library, log, campaigns, peers, replication, proposals, storage.snapshots, machine
+            environment, library, log, campaigns, agreement, replication, proposals, storage.snapshots, machine
         )
         self.library, self.log, self.snapshots = library, log, storage.snapshots
-        self.replication = replication
+        self.replication, self.agreement = replication, agreement
         self.proposals, self.campaigns, self._peers, self._machine = proposals, campaigns, peers, machine
         self._name = environment.node
         self._clock, self._links, self._config = environment.clock, environment.links, environment.config
@@ -98,6 +104,7 @@ class RaftNode:
             self.receive(0.0)
         self._ticked_at = now
         self._peers.expire_invitations(now)
+        self.agreement.propose_founding()
         if self.campaigns.must_campaign:  # the leader is transferring leadership to this node
             self.library.cap_election_deadline(float("-inf"))  # expires the election timeout
         if self._handlers.fatal_error is None:
@@ -106,13 +113,14 @@ class RaftNode:
             raise self._handlers.fatal_error
 
     def look_for_group(self, nodes: Iterable[str], now: float) -> None:
-        """Dial these nodes if this is a non-voting node that does not know the leader or the members.
+        """Dial these nodes if this is a new or non-voting node that does not know the leader or the members.
 
         The members that it has stored may all have moved, and it may be connected only to followers, which do not send
-        the log. A node that has joined learns the members only from a membership change or a snapshot.
+        the log. A leader before version 0.6 sends the members only in a membership change or a snapshot.
         """
         library = self.library
-        if self._name not in library.members and (library.leader() is None or not library.members):
+        may_be_unknown = self._name not in library.members or self.log.is_empty()  # the leader may not dial this node
+        if may_be_unknown and (library.leader() is None or not library.members):
             self._peers.invite(nodes, now)
 
     def compact(self, index: int) -> None:
@@ -167,6 +175,8 @@ class RaftNode:
             except Exception as error:  # after any error, the command may be half applied, so the node must stop (D2)
                 self._handlers.fatal_error = error
                 raise
+            if self.log.founding is None:
+                self.log.learn_founding(founding_in(command))
             library.last_applied = index
         # If another entry follows soon, its append carries the commit index.
         return applied < until and not self.proposals and not self._machine.proposes_soon()
@@ -195,9 +205,10 @@ class RaftNode:
         for event in self._links.receive(wait_s):
             match event:
                 case Connected(peer):
-                    self._peers.on_connected(peer)
+                    self._machine.connected(peer)
+                    self.agreement.on_connected(peer)
                 case Disconnected(peer):
-                    self._peers.on_disconnected(peer)
+                    self.agreement.on_disconnected(peer)
                     if peer == self.library.leader():
                         self.campaigns.on_leader_lost()
                 case Received(peer, message):

@@ -100,6 +100,7 @@ class Replication:
     next_index: MutableMapping[Any, int]
     match_index: MutableMapping[Any, int]
     chunk_bytes: int = CHUNK_BYTES
+    voters_at: Callable[[int], tuple[str, ...]] = lambda _index: ()
     numbers: MessageNumbers = field(default_factory=MessageNumbers)
     _transfers: dict[Any, Transfer] = field(default_factory=dict)
     _round_messages: dict[int, dict[str, Any]] = field(default_factory=dict)  # the appends built since `begin_round`
@@ -218,6 +219,8 @@ class Replication:
                 "entries": [] if empty else _batch_from(self._log, next_index - first_index(self._log)),
                 "quiet": quiet,
             }
+            if message["prev_index"] == 1:  # the follower's log may be empty, and the log need not list the voters
+                message["voters"] = list(self.voters_at(commit_index))
         return message
 
     def _send_snapshot(self, node: Any, *, term: int, heartbeat: bool, now: float) -> None:

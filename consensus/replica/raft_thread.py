@@ -27,6 +27,7 @@ from quorate.consensus.config import LedgerConfig
 from quorate.consensus.errors import Refused
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.raft.environment import Environment
+from quorate.consensus.raft.group_views import presumed_founders
 from quorate.consensus.replica.group_commit import CALLS_MAX, Call
 from quorate.consensus.replica.message_queue import MessageQueue
 from quorate.consensus.replica.replica import Replica
@@ -88,7 +89,7 @@ class RaftThread:
             DirectoryDisk(directory),
             cluster=cluster,
             node=node,
-            founders=() if joining else tuple(sorted({node, *peers})),
+            founders=presumed_founders(node, peers, joining=joining),
             sync=sync,
             boot_id=BOOT_ID.read_text().strip() if BOOT_ID.exists() else "",
         )

@@ -10,6 +10,7 @@ Ticks also do the periodic work:
 
 - They open and renew this node's session, which it needs for its calls. The leader closes expired sessions.
 - They ping the peers with this node's status, version and state hashes, which reveal a replica that has diverged.
+- They compare the peers' views of the group with this node's (`agreement.py`).
 - They take snapshots and compact the log.
 
 All external dependencies are constructor arguments: the disk (inside `storage`), the connections to peers,
@@ -74,7 +75,7 @@ class Replica:
         self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
         self.on_message = on_message
         self._protocol_min = 0
-        self._is_opening_session = False
+        self._is_opening_session = self._is_logging_voters = False
         # The previous process renewed its lease before this one started, so that lease has ended by this time.
         self._previous_lease_ends_at = clock() + config.lease_s if config.outwaits_previous_session else float("-inf")
         self._renew_at = self._check_at = self._ping_at = float("-inf")
@@ -83,6 +84,7 @@ class Replica:
         if snapshot is not None:
             self._load(snapshot)
         self.raft = RaftNode(environment, storage, self, start=snapshot, sync=sync)
+        self._announced_founding = self.raft.log.founding
 
     @property
     def session(self) -> int | None:
@@ -107,9 +109,10 @@ class Replica:
         if now >= self._check_at:
             self._check_at = now + CHECK_EVERY_S
             self._check_leases_and_hashes(now)
-        if now >= self._ping_at:
-            self._ping_at = now + PING_EVERY_S
-            self._send_pings(now)
+            self._check_agreement(now)
+        if now >= self._ping_at or self.raft.log.founding is not self._announced_founding:
+            self._ping_at, self._announced_founding = now + PING_EVERY_S, self.raft.log.founding
+            self._send_pings(sorted(self.raft.agreement.linked), now)
             self.raft.look_for_group(self._contacts, now)
         if self.raft.replication.needs_new_snapshot():
             self.snapshots.want()
@@ -145,6 +148,13 @@ class Replica:
             self.calls.answered(seq, answers, self._clock())
         # The snapshot may include membership changes.
         self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
+
+    def has_applied_membership_change(self) -> bool:
+        return bool(self.ledger.members.voters)
+
+    def connected(self, peer: str) -> None:
+        """Send a ping as the first message on a new link."""
+        self._send_pings([peer], self._clock())
 
     def proposes_soon(self) -> bool:
         """Return whether this node has calls that are queued or in flight."""
@@ -249,7 +259,22 @@ class Replica:
         if divergence is not None:
             raise RuntimeError(divergence)
 
-    def _send_pings(self, now: float) -> None:
+    def _check_agreement(self, now: float) -> None:
+        """Compare the views of the group. As the leader, repair those of the peers with a change that changes nothing."""
+        self.raft.agreement.check(now)
+        if not self._is_logging_voters and self.raft.agreement.must_log_voters():
+            self._is_logging_voters = True
+            voters = list(self.raft.library.members)
+            command = [Opcode.GROUP, voters, voters]
+            deadline = now + self.config.lease_s
+            self.calls.add(
+                Call(command=lambda _: command, end=self._voters_logged, deadline=deadline, is_membership_change=True)
+            )
+
+    def _voters_logged(self, _answer: Any, _error: ConsensusError | None) -> None:
+        self._is_logging_voters = False
+
+    def _send_pings(self, peers: list[str], now: float) -> None:
         hashes = [list(pair) for pair in self.hashes.recent()]
         ping = {
             "type": "ping",
@@ -258,8 +283,9 @@ class Replica:
             "hashes": hashes,
             "opcode": NEWEST_OPCODE,
             "leader": self.raft.library.leader() or "",
+            "group": self.raft.agreement.own_view().plain(),
         }
-        for peer in self.raft.library.connected():
+        for peer in peers:
             self._links.send(peer, ping)
 
 

@@ -6,6 +6,7 @@ free space on a full disk.
 The file `identity` is written last during the first start. Once it exists, the vote slots and the journal must exist
 too. If one is missing, the node refuses to start instead of recreating it, and the error ends with the advice in
 `REJOIN_ADVICE`. `identity` also stores the founding members, the sync mode, and the machine's boot ID at the last start.
+The file `founding` has the group's founding record (`founding.py`), once the node knows that it is committed.
 
 A node may lack data that it once acknowledged in two cases: its directory is new and may replace a lost one, or it uses
 `--sync interval` and the boot ID has changed, so a power failure may have lost unflushed entries. Until it has caught
@@ -19,10 +20,11 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.disk import DirectoryDisk, Disk, DiskFull, is_full
+from quorate.consensus.storage.founding import Founding, founding_from
 from quorate.consensus.storage.journal import SEGMENT_BYTES_MAX, Journal, SyncMode
 from quorate.consensus.storage.records import (
     FORMAT_VERSION,
@@ -43,23 +45,9 @@ if sys.platform != "win32":
     import fcntl
 
 IDENTITY_NAME = "identity"
-_IDENTITY_NEW_NAME = "identity.new"
+FOUNDING_NAME = "founding"
+_NEW_SUFFIX = ".new"  # of a file that is about to replace one of those two
 FIRST_START_NAME = "first-start"  # exists during the first start, so that a partial one can be cleaned up
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Storage:
-    """An opened data directory.
-
-    `must_catch_up` means that this node may lack data that it acknowledged. It stays set across restarts until
-    `caught_up` is called.
-    """
-
-    journal: Journal
-    snapshots: SnapshotStore
-    founders: tuple[str, ...]
-    must_catch_up: bool
-    caught_up: Callable[[], None] = lambda: None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +58,54 @@ class _Identity:
     sync: SyncMode
     boot_id: str
     must_catch_up: bool
+
+
+@dataclass(eq=False)
+class Storage:
+    """An opened data directory. The methods flush their change, or raise `DiskFull` and may then be retried."""
+
+    journal: Journal
+    snapshots: SnapshotStore
+    founding: Founding | None
+    _identity: _Identity
+    _disk: Disk
+    _reserve: Reserve
+    _cluster: str
+    _node: str
+
+    @property
+    def founders(self) -> tuple[str, ...]:
+        """The voters at the start of the log."""
+        return self._identity.founders
+
+    @property
+    def must_catch_up(self) -> bool:
+        """Whether this node may lack data that it acknowledged. This stays set across restarts until `caught_up`."""
+        return self._identity.must_catch_up
+
+    def caught_up(self) -> None:
+        self._store(replace(self._identity, must_catch_up=False))
+
+    def store_founders(self, founders: tuple[str, ...]) -> None:
+        self._store(replace(self._identity, founders=founders))
+
+    def store_founding(self, founding: Founding) -> None:
+        data = encode_header(FileKind.FOUNDING, cluster=self._cluster, node=self._node) + encode_body(founding.plain())
+        self._write(lambda: _replace_file(self._disk, FOUNDING_NAME, data))
+        self.founding = founding
+
+    def _store(self, identity: _Identity) -> None:
+        if identity != self._identity:
+            self._write(lambda: _write_identity(self._disk, identity, self._cluster, self._node))
+            self._identity = identity
+
+    def _write(self, write: Callable[[], None]) -> None:
+        try:
+            self._reserve.write_or_release(write)
+        except OSError as error:
+            if is_full(error):
+                raise DiskFull("the data directory cannot be written", error) from error
+            raise
 
 
 def lock_directory(path: Path) -> IO[bytes]:
@@ -101,7 +137,8 @@ def open_storage(
 ) -> Storage:
     """Create the storage on the first start, or validate and repair it on later ones.
 
-    `founders` is used only on the first start. An unusable directory raises `DataDirectoryError`.
+    `founders` is used only until the node has belonged to a group, so that a wrong list can be corrected by a restart.
+    An unusable directory raises `DataDirectoryError`.
     """
     requested = _Identity(founders=tuple(founders), sync=sync, boot_id=boot_id, must_catch_up=True)
     try:
@@ -124,35 +161,32 @@ def _open(disk: Disk, requested: _Identity, cluster: str, node: str, segment_byt
         _first_start(disk, names, requested, cluster, node)
     stored = _read_identity(disk, cluster, node)
     _refuse_missing(disk)
+    founding = None
+    if FOUNDING_NAME in names:
+        founding = founding_from(_read_file(disk, FOUNDING_NAME, FileKind.FOUNDING, cluster, node))
     defers_flushes = SyncMode.INTERVAL in (requested.sync, stored.sync)
     must_catch_up = stored.must_catch_up or (defers_flushes and requested.boot_id != stored.boot_id)
     current = replace(stored, sync=requested.sync, boot_id=requested.boot_id, must_catch_up=must_catch_up)
     if current != stored:
         reserve.write_or_release(lambda: _write_identity(disk, current, cluster, node))
-    for name in (_IDENTITY_NEW_NAME, FIRST_START_NAME):
+    for name in (IDENTITY_NAME + _NEW_SUFFIX, FOUNDING_NAME + _NEW_SUFFIX, FIRST_START_NAME):
         if name in disk.names():
             disk.remove(name)
     disk.sync_directory()  # also makes the renames of a killed process durable
     journal = Journal(disk, reserve, cluster=cluster, node=node, segment_bytes_max=segment_bytes_max)
     snapshots = SnapshotStore(disk, cluster=cluster, node=node)
     _refuse_gap(journal, snapshots)
+    storage = Storage(journal, snapshots, founding, current, disk, reserve, cluster, node)
+    has_entries = len(journal) > 1 or any(map(is_snapshot, names))  # every log starts with the same first entry
+    if must_catch_up and founding is None and not has_entries:
+        storage.store_founders(requested.founders)
     reserve.restore()
-
-    def caught_up() -> None:
-        reserve.write_or_release(lambda: _write_identity(disk, replace(current, must_catch_up=False), cluster, node))
-
-    return Storage(
-        journal=journal,
-        snapshots=snapshots,
-        founders=current.founders,
-        must_catch_up=must_catch_up,
-        caught_up=caught_up if must_catch_up else lambda: None,
-    )
+    return storage
 
 
 def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str, node: str) -> None:
     """Create the files of a new node, after removing any that an interrupted first start left behind."""
-    existing = [name for name in names if name in SLOT_NAMES or is_segment(name) or is_snapshot(name)]
+    existing = [name for name in names if name in (*SLOT_NAMES, FOUNDING_NAME) or is_segment(name) or is_snapshot(name)]
     if FIRST_START_NAME in names:
         for name in existing:
             disk.remove(name)
@@ -176,26 +210,36 @@ def _first_start(disk: Disk, names: set[str], identity: _Identity, cluster: str,
 
 
 def _write_identity(disk: Disk, identity: _Identity, cluster: str, node: str) -> None:
-    if _IDENTITY_NEW_NAME in disk.names():
-        disk.remove(_IDENTITY_NEW_NAME)
     body = [list(identity.founders), identity.sync.value, identity.boot_id, identity.must_catch_up]
-    with closing(disk.create(_IDENTITY_NEW_NAME)) as file:
-        file.write(encode_header(FileKind.IDENTITY, cluster=cluster, node=node) + encode_body(body))
-        file.sync()
-    disk.rename(_IDENTITY_NEW_NAME, IDENTITY_NAME)
-    disk.sync_directory()
+    _replace_file(disk, IDENTITY_NAME, encode_header(FileKind.IDENTITY, cluster=cluster, node=node) + encode_body(body))
 
 
 def _read_identity(disk: Disk, cluster: str, node: str) -> _Identity:
-    data = disk.read(IDENTITY_NAME)
+    founders, sync, boot_id, must_catch_up = _read_file(disk, IDENTITY_NAME, FileKind.IDENTITY, cluster, node)
+    return _Identity(founders=tuple(founders), sync=SyncMode(sync), boot_id=boot_id, must_catch_up=bool(must_catch_up))
+
+
+def _replace_file(disk: Disk, name: str, data: bytes) -> None:
+    """Create or replace a small file atomically, and flush it."""
+    new_name = name + _NEW_SUFFIX
+    if new_name in disk.names():
+        disk.remove(new_name)
+    with closing(disk.create(new_name)) as file:
+        file.write(data)
+        file.sync()
+    disk.rename(new_name, name)
+    disk.sync_directory()
+
+
+def _read_file(disk: Disk, name: str, kind: FileKind, cluster: str, node: str) -> Any:
+    """Return the value after a small file's header, or raise `DataDirectoryError`."""
+    data = disk.read(name)
     try:
-        header = read_header(data, FileKind.IDENTITY, name=IDENTITY_NAME, cluster=cluster, node=node)
-        founders, sync, boot_id, must_catch_up = decode_body(data, header.size_bytes)
+        return decode_body(data, read_header(data, kind, name=name, cluster=cluster, node=node).size_bytes)
     except Damaged as damage:
         raise DataDirectoryError(
-            f"{IDENTITY_NAME} is damaged at byte {damage.offset} ({damage}): restore it, or {REJOIN_ADVICE}"
+            f"{name} is damaged at byte {damage.offset} ({damage}): restore it, or {REJOIN_ADVICE}"
         ) from damage
-    return _Identity(founders=tuple(founders), sync=SyncMode(sync), boot_id=boot_id, must_catch_up=bool(must_catch_up))
 
 
 def _refuse_old_layout(names: set[str]) -> None:

@@ -57,6 +57,7 @@ class FileKind(Enum):
     """The magic number at the start of each kind of file."""
 
     IDENTITY = b"QIDN"
+    FOUNDING = b"QFND"
     SEGMENT = b"QJRN"
     VOTE = b"QVOT"
     SNAPSHOT = b"QSNP"

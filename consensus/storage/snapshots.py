@@ -5,7 +5,7 @@ A snapshot is a copy of the ledger. A log entry is `(command, index, term)`.
 A file `snapshot-<index>-<term>` has a header, sections, and finally the SHA-256 of all preceding bytes. A section is a
 u64 length, u32 CRC32C, u16 name length, u16 version, the name and the data. The first section, `head`, has the last two
 log entries and the members, and the others have the ledger's tables. The header names the node that wrote the file,
-which is another node if the snapshot was received.
+which is another node if the snapshot was received, and has the founding record (`founding.py`) if there is one.
 
 A snapshot is written under a temporary name, flushed and renamed, and then the directory is flushed. If the newest one
 is corrupt, the node uses the older one, to which the journal reaches back. If both are corrupt, it refuses to start.
@@ -28,6 +28,7 @@ from crc32c import crc32c
 
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.disk import Disk, is_full
+from quorate.consensus.storage.founding import Founding, founding_from
 from quorate.consensus.storage.records import REJOIN_ADVICE, Damaged, FileKind, LogEntry, encode_header, read_header
 from quorate.consensus.storage.temporary_file import TemporaryFile
 
@@ -50,11 +51,12 @@ def is_snapshot(name: str) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotHead:
-    """The last entry that a snapshot covers, the entry before it, and the members at that point."""
+    """The last entry that a snapshot covers, the entry before it, and the group at that point."""
 
     last: LogEntry
     before: LogEntry
     members: tuple[str, ...]
+    founding: Founding | None = None
 
     @property
     def index(self) -> int:
@@ -119,7 +121,8 @@ class SnapshotStore:
             return _index_and_term(names[-KEPT])[0] if len(names) >= KEPT else None
 
     def writer(self, head: SnapshotHead) -> SnapshotWriter:
-        header = encode_header(FileKind.SNAPSHOT, cluster=self._cluster, node=self._node)
+        extra = () if head.founding is None else (head.founding.plain(),)
+        header = encode_header(FileKind.SNAPSHOT, cluster=self._cluster, node=self._node, extra=extra)
         return SnapshotWriter(self._next_temporary("writing"), header, head, self._install)
 
     def newest_file(self) -> SnapshotFile | None:
@@ -323,7 +326,8 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
         raise Damaged(end, "its SHA-256 does not match")
     if not sections or sections[0][0] != _HEAD:
         raise Damaged(header.size_bytes, "the first section is not the snapshot head")
-    return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1])), sections=sections[1:])
+    founding = founding_from(header.extra[0]) if header.extra else None
+    return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1]), founding), sections=sections[1:])
 
 
 def _read_section(data: bytes, offset: int, end: int) -> tuple[tuple[str, bytes], int]:
@@ -344,11 +348,14 @@ def _read_section(data: bytes, offset: int, end: int) -> tuple[tuple[str, bytes]
     return (data[name_start:start].decode(), data[start:stop]), stop
 
 
-def _decode_head(value: Any) -> SnapshotHead:
+def _decode_head(value: Any, founding: Founding | None) -> SnapshotHead:
     try:
         last, before, members = value
         return SnapshotHead(
-            last=(last[0], last[1], last[2]), before=(before[0], before[1], before[2]), members=tuple(members)
+            last=(last[0], last[1], last[2]),
+            before=(before[0], before[1], before[2]),
+            members=tuple(members),
+            founding=founding,
         )
     except (TypeError, ValueError, IndexError, KeyError) as error:
         raise Damaged(0, "the snapshot head is invalid") from error

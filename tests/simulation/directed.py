@@ -13,6 +13,7 @@ from typing import Any
 
 from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
+from quorate.consensus.raft.replication import BATCH_ENTRIES_MAX
 from quorate.consensus.replica.group_commit import REGULAR_URGENT
 from tests.simulation.checkers.calls import CallOutcome, CallRecord
 from tests.simulation.checkers.raft import Violation
@@ -31,6 +32,7 @@ class Scenario:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
         self._numbers = 0
+        cluster.injector.misconfigure_founding()
         for node in cluster.nodes.values():
             node.start()
         self.advance(3.0)
@@ -418,6 +420,137 @@ def e1_diverged_logs_converge_quickly(scenario: Scenario) -> None:
     third.start()
 
 
+def b10b_a_part_of_the_log_does_not_end_the_catch_up(scenario: Scenario) -> None:
+    """B10b: like B10, but the wiped node receives the start of a long log before the leader loses power."""
+    leader = scenario.leader()
+    lagging, wiped = scenario.others(leader)
+    _commit_a_long_log(scenario, leader)
+    scenario.cut(lagging, [leader, wiped])
+    scenario.committed(scenario.one_by_one(leader, 20))
+    wiped.wipe()
+    scenario.reconnect(lagging, [wiped])
+    _copy_the_start_of_the_log(scenario, leader, wiped)
+    leader.crash(power=True)
+    scenario.advance(6.0)
+
+
+def _commit_a_long_log(scenario: Scenario, leader: SimNode) -> None:
+    """Commit more entries than fit in one append."""
+    fill_the_log(leader, BATCH_ENTRIES_MAX + 50)
+    scenario.committed(scenario.notes(leader, 1))
+
+
+def _copy_the_start_of_the_log(scenario: Scenario, leader: SimNode, empty: SimNode) -> None:
+    """Start a node with an empty disk, let it receive only the first append that has entries, and cut it off."""
+    send = leader.links.send
+
+    def send_only_the_start(peer: str, message: dict[str, Any]) -> bool:
+        is_rest = peer == empty.name and message.get("entries") and message["prev_index"] > 1
+        return not is_rest and send(peer, message)
+
+    leader.replica.raft.replication._send = send_only_the_start
+    empty.start()
+    scenario.until(lambda: not empty.replica.raft.log.is_empty(), within_s=5.0)
+    scenario.advance(0.05)
+    leader.replica.raft.replication._send = send
+    scenario.cut(leader, [empty])
+
+
+def g1_a_stray_node_is_no_voter(scenario: Scenario) -> None:
+    """G1: a new node that is not set to join lists one follower. It restarts, and is then added."""
+    cluster = scenario.cluster
+    stray = _start_stray(scenario, (scenario.others(scenario.leader())[0].name,))
+    stray.crash(power=True)
+    stray.start()
+    scenario.committed(scenario.notes(stray, 1))
+    cluster.workload.change_group(lambda group: tuple(sorted({*group, stray.name})))
+    scenario.until(lambda: stray.name in stray.replica.raft.library.members, within_s=10.0)
+
+
+def _start_stray(scenario: Scenario, peers: tuple[str, ...]) -> SimNode:
+    stray = scenario.cluster.add_spare()
+    assert stray is not None
+    stray.peers, stray.joining = peers, False
+    stray.start()
+    scenario.committed(scenario.notes(stray, 1))
+    return stray
+
+
+def g1b_a_former_sole_voter_does_not_lead_from_its_past(scenario: Scenario) -> None:
+    """G1b: a group shrinks to one node and grows again. That node is wiped, and copies only the start of the log."""
+    cluster = scenario.cluster
+    sole = scenario.leader()
+    first, second = scenario.others(sole)
+
+    def change(*nodes: SimNode) -> None:
+        group = tuple(sorted(node.name for node in nodes))
+        cluster.workload.change_group(lambda _: group)
+        scenario.until(lambda: sole.replica.ledger.members.voters == group, within_s=10.0)
+
+    change(sole, first)
+    change(sole)
+    _commit_a_long_log(scenario, sole)
+    change(sole, first)
+    change(sole, first, second)
+    scenario.campaign(first)
+    sole.wipe()
+    _copy_the_start_of_the_log(scenario, first, sole)
+    scenario.advance(3.0)
+
+
+def g2_founders_must_have_the_same_peers(scenario: Scenario) -> None:
+    """G2: one founder has other peers. No group is founded until it restarts with the right ones."""
+    cluster = scenario.cluster
+    if cluster.leader() is not None or not any(node.replica.raft.agreement.problem for node in cluster.live()):
+        raise Violation("I19", "founders with different peers have a leader, or do not report the difference")
+    scenario.leader()
+
+
+def g3_a_node_of_another_group_is_ignored(scenario: Scenario) -> None:
+    """G3: a node has founded its own group and is in a later term, when an operator tries to add it."""
+    cluster, leader = scenario.cluster, scenario.leader()
+    foreigner = SimNode(cluster, "foreign:7000", (), joining=False)
+    for _ in range(4):
+        foreigner.crash(power=False)
+        foreigner.start()
+        scenario.advance(1.5)
+    cluster.workload.change_group(lambda group: tuple(sorted({*group, foreigner.name})), tries=1)
+    scenario.until(lambda: all(node.replica.raft.agreement.problem for node in (leader, foreigner)), within_s=5.0)
+    scenario.committed(scenario.notes(leader, 3))
+    foreigner.retire()
+    scenario.until(lambda: not leader.replica.raft.agreement.problem, within_s=5.0)
+
+
+def _restart_as_phantom(scenario: Scenario, node: SimNode) -> None:
+    """Restart a non-voting node with itself among its founders, as version 0.5 stored them."""
+    scenario.cluster.checkers.voters.excused.add(node.name)
+    node.storage.store_founders((*scenario.cluster.founders, node.name))
+    node.crash(power=False)
+    node.start()
+
+
+def g4_a_node_with_wrong_founders_does_not_lead(scenario: Scenario) -> None:
+    """G4: a node wrongly counts itself as a voter, and is the first to campaign after all nodes have restarted."""
+    founders = scenario.cluster.live()
+    phantom = _start_stray(scenario, scenario.cluster.founders)
+    scenario.advance(0.2)
+    for node in founders:
+        node.crash(power=False)
+    for node in founders:
+        node.start()
+    _restart_as_phantom(scenario, phantom)
+    scenario.advance(0.05)
+    phantom.replica.raft.library.cap_election_deadline(float("-inf"))
+    scenario.advance(3.0)
+
+
+def g4b_wrong_founders_are_repaired(scenario: Scenario) -> None:
+    """G4b: a node wrongly counts itself as a voter, while the group has a leader."""
+    _restart_as_phantom(scenario, _start_stray(scenario, scenario.cluster.founders))
+    scenario.advance(3.0)
+    scenario.cluster.checkers.voters.excused.clear()
+
+
 SCENARIOS: dict[str, tuple[Callable[[Scenario], None], int]] = {  # (script, number of nodes)
     "A1": (a1_a_snapshot_commits_nothing, 3),
     "A2": (a2_late_entries_cut_nothing, 3),
@@ -433,9 +566,16 @@ SCENARIOS: dict[str, tuple[Callable[[Scenario], None], int]] = {  # (script, num
     "B6": (b6_a_torn_write_does_not_restore_an_old_vote, 3),
     "B2": (b2_a_snapshot_costs_no_entries, 3),
     "B10": (b10_an_empty_disk_elects_nobody_who_lacks_entries, 3),
+    "B10b": (b10b_a_part_of_the_log_does_not_end_the_catch_up, 3),
     "C3": (c3_a_restarted_node_gets_no_old_answers, 3),
     "C6": (c6_an_expired_call_is_not_proposed, 3),
     "E1": (e1_diverged_logs_converge_quickly, 3),
+    "G1": (g1_a_stray_node_is_no_voter, 3),
+    "G1b": (g1b_a_former_sole_voter_does_not_lead_from_its_past, 3),
+    "G2": (g2_founders_must_have_the_same_peers, 3),
+    "G3": (g3_a_node_of_another_group_is_ignored, 3),
+    "G4": (g4_a_node_with_wrong_founders_does_not_lead, 3),
+    "G4b": (g4b_wrong_founders_are_repaired, 3),
 }
 
 
@@ -449,6 +589,7 @@ def plan_of(name: str) -> Plan:
         faults=(),
         kinds=(),
         interval=False,
+        misconfigured_s=5.0 if name == "G2" else 0.0,
         chunk_bytes=128 * 1024 if name == "A5" else 200,
         snapshot_entries=30 if name in ("A1", "A5", "A6", "B2") else 10_000,
         segment_bytes=64 * 1024,

@@ -36,7 +36,9 @@ LAG_MAX = 50  # entries
 def build(seed: int, others: int) -> Cluster:
     """Start a cluster with `others` non-voting nodes and run it until it has a leader."""
     random.seed(seed)  # pysyncobj draws its election timeouts from the global generator
-    plan = replace(draw_plan(seed), nodes=VOTERS, faults=(), interval=False, clients=2, think_s=0.3)
+    plan = replace(
+        draw_plan(seed), nodes=VOTERS, faults=(), misconfigured_s=0.0, interval=False, clients=2, think_s=0.3
+    )
     cluster = Cluster(replace(plan, usual_delay_s=(0.0003, 0.0015), snapshot_entries=300))
     cluster.config = replace(cluster.config, lease_s=LEASE_S)
     for number in range(others):

@@ -76,6 +76,7 @@ def play(how: str, seed: int) -> int:
         interval=interval,
         kinds=(),
         faults=(),
+        misconfigured_s=0.0,
     )
     first = Cluster(plan)
     at_failure = _work(first, rng)

@@ -27,9 +27,16 @@ BREAKS = {  # scenario -> the invariant that its mutant violates
     "B2": "I15",
     "B6": "I15",
     "B10": "I3",
+    "B10b": "I3",
     "C3": "I6",
     "C6": "I8",
     "E1": "I16",
+    "G1": "I19",
+    "G1b": "I3",
+    "G2": "I19",
+    "G3": "I17",
+    "G4": "I19",
+    "G4b": "I19",
 }
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.vote_keeper import VoteKeeper
-from quorate.consensus import ConsensusError, KeyService, NoQuorum, Refused
+from quorate.consensus import ConsensusError, KeyService, NoQuorum, Refused, StoredLedger
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -233,6 +233,63 @@ def test_a_non_voting_node_that_missed_the_move_of_all_voters_finds_them_through
     finally:
         for service in group.services.values():
             service.stop()
+
+
+@pytest.mark.parametrize("listed", [1, 3])
+def test_a_new_node_that_is_not_set_to_join_becomes_a_non_voting_node_and_says_so(
+    group: Group, listed: int, caplog: pytest.LogCaptureFixture
+) -> None:
+    voters, address = tuple(sorted(group.addresses[:3])), group.addresses[3]
+    peers = sorted(voters, key=lambda voter: voter == group.leader())[:listed]  # followers first
+    for _ in range(2):
+        stray = group.start(address, peers=peers)
+        stray.wait_ready(WITHIN_S)
+        assert stray.members() == voters
+        group.stop(address)
+    assert f"joined_as_non_voter node={address}" in caplog.text
+    # And it can be added
+    stray = group.start(address, peers=peers)
+    assert address in group.services[voters[0]].add_member(address, timeout_s=WITHIN_S)
+    until(lambda: address in stray.members())
+
+
+def test_founders_need_the_same_peers_but_may_leave_themselves_out(tmp_path: Path) -> None:
+    group = Group(tmp_path, free_addresses(3))
+    first, second, third = group.addresses
+    try:
+        group.start(first, peers=[second, third])
+        group.start(second, peers=[first, third])
+        mistaken = group.start(third, peers=[first])
+        until(lambda: mistaken.disagreement)
+        with pytest.raises(NoQuorum, match="same --peers"):
+            mistaken.wait_ready(0.1)
+        # When its peers are corrected
+        group.stop(third)
+        group.start(third, peers=[first, second])
+        for service in group.services.values():
+            service.wait_ready(WITHIN_S)
+            assert service.members() == tuple(sorted(group.addresses))
+        until(lambda: not any(service.disagreement for service in group.services.values()))
+    finally:
+        for address in list(group.services):
+            group.stop(address)
+
+
+def test_a_node_with_the_data_of_the_group_before_a_restore_is_ignored_and_reported(group: Group) -> None:
+    restored, stale, lost = group.addresses[:3]
+    until(
+        lambda: all(group.directory.joinpath(one.replace(":", "_"), "founding").exists() for one in (restored, stale))
+    )
+    for address in (restored, stale, lost):
+        group.stop(address)
+    directory = group.directory / restored.replace(":", "_")
+    StoredLedger(directory).begin_anew(directory, restored)
+    # When
+    services = [group.start(stale), group.start(restored)]
+    # Then
+    until(lambda: all("belongs to cluster" in service.disagreement for service in services))
+    services[1].barrier(timeout_s=WITHIN_S)
+    assert (services[0].leader(), services[1].linked()) == (None, set())
 
 
 def test_a_joining_node_has_no_quorum_on_its_own(tmp_path: Path) -> None:

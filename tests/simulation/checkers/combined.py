@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from quorate.consensus.ledger.commands import decode_entry
+from tests.simulation.checkers.agreement import AgreedVoters
 from tests.simulation.checkers.calls import (
     AnswersAreTrue,
     BlocksOnce,
@@ -75,6 +76,7 @@ class Checkers:
         self.committed = CommittedStays(self.observed, sync_always=sync_always)
         self.counters, self.durability = Counters(), SyncBeforeSend(sync_always=sync_always)
         self.group = OneMembershipChange(self.committed)
+        self.voters = AgreedVoters(cluster.founders)
         self.states = EqualStates()
         sessions = SessionsModel()
         self.noted, self.executed = NotedOnce(), ExecutedStays()
@@ -130,16 +132,17 @@ class Checkers:
             self.durability.cut(node.name, change.cut_from, observed.terms.get(change.cut_from - 1, 0))
         self.history.stepped(change)
         if node.up:  # a node that crashed in mid-step may have inconsistent counters
+            self.voters.stepped(change)
             self.leaders.stepped(change)
             self.committed.stepped(change)
             self.counters.stepped(change)
             self.group.stepped(change)
 
     def sent(self, sender: str, receiver: str, message: dict[str, Any]) -> None:
-        node = self._cluster.nodes[sender]
-        kind = message["type"]
         if sender not in self.observed:
             return
+        node = self._cluster.nodes[sender]
+        kind = message["type"]
         if kind == "response_vote":
             self.leaders.voted(sender, receiver, message["term"])
         elif kind == "request_vote":
@@ -190,6 +193,7 @@ class Checkers:
             raise Violation("I16", f"call {record.id} ({record.what}) of {record.node} is open after healing")
         self.answers.healed()
         self.blocks.healed()
+        self.voters.healed(cluster.live())
         members = [cluster.nodes[name] for name in cluster.group() if cluster.nodes[name].up]
         for node in members:
             self._check_replica(node)

@@ -2,7 +2,8 @@
 
 A link models a TCP connection: it is dialed, delivers in order, and is closed by a reset or after silence. Each
 direction is a `Path` with a delay, a bandwidth and a limit on bytes in flight. Faults lose, duplicate, reorder or delay
-single messages, which is worse than TCP. During a cut, messages are either lost or delivered afterwards. Messages are
+single messages, which is worse than TCP. During a cut, messages are either lost or delivered afterwards. Only the
+first ping on a connection, which introduces its sender, always arrives first, as it does with TCP. Messages are
 encoded with msgpack, so nodes share no objects and sizes are realistic.
 """
 
@@ -113,6 +114,7 @@ class Network:
         self._links: dict[str, SimLinks] = {}  # of nodes that are up
         self._open: dict[tuple[str, str], int] = {}  # (lower id, higher id) -> number of the connection
         self._connections = 0
+        self._introduced: dict[tuple[str, str], int] = {}  # (sender, receiver) -> the last connection that had a ping
 
     # -- nodes come and go
 
@@ -207,6 +209,10 @@ class Network:
         if self._open.get(_pair(sender, receiver)) != number:
             return True  # the peer is gone, but this end does not know yet
         path.in_flight_bytes += len(data)
+        if message.get("type") == "ping" and self._introduced.get((sender, receiver)) != number:
+            self._introduced[(sender, receiver)] = number
+            self._arrive(sender, receiver, data, number)
+            return True
         if path.cuts:
             if path.holds:
                 path.held.append(data)

@@ -15,6 +15,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from quorate.consensus.errors import DataDirectoryError
+from quorate.consensus.raft.group_views import presumed_founders
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.storage.directory import open_storage
 from tests.simulation.machines.background import SimBackground
@@ -43,8 +44,10 @@ class State(enum.Enum):
 
 
 class SimNode:
-    def __init__(self, cluster: Cluster, name: str, founders: tuple[str, ...], *, joining: bool) -> None:
-        self.cluster, self.name, self.founders, self.joining = cluster, name, founders, joining
+    """One machine. `peers` and `joining` are the options of its next start, as for `KeyService`."""
+
+    def __init__(self, cluster: Cluster, name: str, peers: tuple[str, ...], *, joining: bool) -> None:
+        self.cluster, self.name, self.peers, self.joining = cluster, name, peers, joining
         rng = Random(f"{cluster.plan.seed}/{name}")
         self.clock = NodeClock(timeline=cluster.timeline, boot_s=rng.uniform(1.0, 1e6))
         self.disk = SimDisk(Random(rng.random()), self.clock.wait)
@@ -77,6 +80,11 @@ class SimNode:
     def up(self) -> bool:
         return self.state is State.UP
 
+    @property
+    def is_checked(self) -> bool:
+        """Whether the checkers watch this node. A node of another group has its own history, so they do not."""
+        return self.name in self.cluster.nodes
+
     def start(self) -> None:
         """Start a new process on this machine. If the disk is full, try again later."""
         if self.up or self.state in (State.DAMAGED, State.RETIRED):
@@ -90,7 +98,8 @@ class SimNode:
         self.run_as_node(self._open)
         if self.up:
             self.cluster.note(f"{self.name} starts, life {self.lives}")
-            self.cluster.checkers.started(self)
+            if self.is_checked:
+                self.cluster.checkers.started(self)
             self.wake_at(self._busy_until_s)
 
     def _open(self) -> None:
@@ -98,7 +107,7 @@ class SimNode:
             self.disk,
             cluster=CLUSTER,
             node=self.name,
-            founders=self.founders,
+            founders=presumed_founders(self.name, self.peers, joining=self.joining),
             sync=self.cluster.sync,
             boot_id=f"boot-{self.boots}",
             segment_bytes_max=self.cluster.plan.segment_bytes,
@@ -142,7 +151,8 @@ class SimNode:
         self.boots += power
         self.cluster.network.detach(self.name, immediately=not power)
         self.disk.crash(power=power)
-        self.cluster.checkers.crashed(self)
+        if self.is_checked:
+            self.cluster.checkers.crashed(self)
 
     def wipe(self) -> None:
         """Replace the disk with an empty one."""

@@ -20,7 +20,8 @@ class WatchedLedger(LedgerMachine):
 
     def apply(self, entry: bytes, term: int) -> Applied:
         applied = super().apply(entry, term)
-        self._node.cluster.checkers.applied(self._node, entry, term, applied)
+        if self._node.is_checked:
+            self._node.cluster.checkers.applied(self._node, entry, term, applied)
         return applied
 
     def load(self, sections: Iterable[tuple[str, bytes]]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from random import Random
 from typing import Any
 
@@ -10,11 +9,11 @@ from quorate.consensus.raft import raft_node as binding
 from quorate.consensus.raft.durable_log import DurableLog
 from quorate.consensus.raft.message_handlers import MessageHandlers
 from quorate.consensus.storage import records, snapshots
+from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.journal import Journal
 from quorate.consensus.storage.snapshots import SnapshotReceiver, SnapshotStore
 from quorate.consensus.storage.temporary_file import TemporaryFile
 from quorate.consensus.storage.votes import VoteSlots
-from tests.simulation.machines import node
 
 
 class _NeverSynced:
@@ -192,5 +191,4 @@ def a_full_disk_is_overlooked() -> None:
 
 def forgetful_nodes_vote() -> None:
     """Let a node with a wiped or unsynced disk vote like any other."""
-    opened = node.open_storage
-    node.open_storage = lambda *args, **kwargs: replace(opened(*args, **kwargs), must_catch_up=False)  # type: ignore[assignment]
+    Storage.must_catch_up = property(lambda self: False)  # type: ignore[assignment,method-assign]

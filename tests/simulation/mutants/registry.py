@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.simulation.mutants import calls, disk, fan_out, raft
+from tests.simulation.mutants import agreement, calls, disk, fan_out, raft
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +59,7 @@ MUTANTS = {
     "B6": Mutant("one vote slot is written", disk.one_vote_slot),
     "B7": Mutant("a full disk is overlooked", disk.a_full_disk_is_overlooked),
     "B10": Mutant("a node that may have forgotten what it acknowledged votes all the same", disk.forgetful_nodes_vote),
+    "B10b": Mutant("a part of the log ends the catch-up", agreement.the_first_append_ends_the_catch_up),
     "B11": Mutant("a node does not record that it follows a leader", raft.following_is_no_vote),
     "C1": Mutant("nothing is proposed again", calls.nothing_is_proposed_again),
     "C2": Mutant("an unknown outcome is told as refused", calls.unknown_is_reported_as_refused),
@@ -67,6 +68,14 @@ MUTANTS = {
     "C5": Mutant("no deadlines", calls.no_deadlines),
     "C6": Mutant("a call is proposed after its deadline", calls.deadlines_are_seen_after_proposing),
     "D2": Mutant("a command that is refused raises", calls.a_refusal_raises),
+    "G1": Mutant("a new node keeps the voters that it presumed", agreement.presumed_voters_are_kept),
+    "G1b": Mutant(
+        "a node that copies the log leads when it is the only voter", agreement.a_former_sole_voter_leads_from_its_past
+    ),
+    "G2": Mutant("nodes with different peers found a group", agreement.any_founders_are_accepted),
+    "G3": Mutant("a node of another group is not ignored", agreement.identities_are_not_compared),
+    "G4": Mutant("a node with the wrong founders may lead", agreement.overruled_nodes_lead),
+    "G4b": Mutant("wrong founders are not repaired", agreement.wrong_founders_are_not_repaired),
     "I18": Mutant("a binding ends when its task finishes", fan_out.bindings_end_with_their_task),
     "I18b": Mutant("equal calls of a fan-out are not numbered", fan_out.equal_calls_are_not_numbered),
     "E1": Mutant("one entry back a round, once for each message", raft.one_entry_back_a_round),

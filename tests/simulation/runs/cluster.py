@@ -9,18 +9,19 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from random import Random
 from typing import TYPE_CHECKING, Any
 
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.raft.environment import Environment
+from quorate.consensus.raft.raft_node import RaftNode
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.storage.journal import SyncMode
 from tests.simulation.checkers.combined import Checkers, Violation
 from tests.simulation.machines.clock import NodeClock, Timeline
 from tests.simulation.machines.network import Network
-from tests.simulation.machines.node import SimNode, State
+from tests.simulation.machines.node import SimNode
 from tests.simulation.runs.faults import RUN_S, Plan
 from tests.simulation.runs.injector import Injector
 from tests.simulation.runs.workload import Workload
@@ -67,6 +68,7 @@ class Cluster:
 
     def run(self, *, run_s: float = RUN_S) -> None:
         """Run the plan and heal the cluster. Raises `Violation`."""
+        self.injector.misconfigure_founding()
         for node in self.nodes.values():
             node.start()
         for fault in self.plan.faults:
@@ -99,13 +101,12 @@ class Cluster:
 
     def group(self) -> tuple[str, ...]:
         """Return the members according to the live node with the highest commit index."""
-        nodes = self.live() or list(self.nodes.values())
-        known = [node.replica.raft for node in nodes if node.state is not State.NEW and hasattr(node, "replica")]
+        known = _with_entries(self.live()) or _with_entries(self.nodes.values())
         return max(known, key=lambda raft: raft.library.commit_index).library.members if known else self.founders
 
     def may_lose_entries(self, node: SimNode) -> bool:
         """Return whether a quorum of every known group would keep its data if `node` lost acknowledged entries."""
-        known = {other.replica.raft.library.members for other in self.nodes.values() if other.has_replica()}
+        known = {raft.library.members for raft in _with_entries(self.nodes.values())}
         concerned = [group for group in known if node.name in group]
         for group in concerned:
             lacking = [name for name in group if self.nodes[name].may_have_lost_entries or self.nodes[name].rotted]
@@ -114,6 +115,7 @@ class Cluster:
         return bool(concerned)
 
     def add_spare(self) -> SimNode | None:
+        """Create a node that is set to join the group, if one is left."""
         if not self.spares:
             return None
         name = self.spares.pop(0)
@@ -122,7 +124,7 @@ class Cluster:
 
     def build_replica(self, node: SimNode, *, clock: Callable[[], float], rng: Random, **parts: Any) -> Replica:
         environment = Environment(
-            node=node.name, contacts=node.founders, links=node.links, config=self.config, clock=clock, rng=rng
+            node=node.name, contacts=node.peers, links=node.links, config=self.config, clock=clock, rng=rng
         )
         return Replica(environment, node.storage, sync=self.sync, **parts)
 
@@ -138,13 +140,18 @@ class Cluster:
         self.digest = zlib.crc32(
             struct.pack("<dI", self.timeline.now_s, self.network.digest) + node.name.encode(), self.digest
         )
-        if node.up:
+        if node.up and node.is_checked:
             self.checkers.stepped(node)
 
     def note(self, text: str) -> None:
         if self._traces:
             self.trace.append(f"{self.timeline.now_s:9.4f} {text}")
             print(self.trace[-1])
+
+
+def _with_entries(nodes: Iterable[SimNode]) -> list[RaftNode]:
+    """Return the last Raft state of the nodes that know the members, instead of presuming them."""
+    return [node.replica.raft for node in nodes if hasattr(node, "replica") and not node.replica.raft.log.is_empty()]
 
 
 __all__ = ["Cluster", "Violation"]

@@ -14,6 +14,8 @@ from random import Random
 RUN_S = 60.0
 MEAN_GAP_S = 1.2
 QUIET_START_S = 1.5  # time to elect a leader before the first fault
+MISTAKES_MAX = 3  # of each kind in one run
+MISCONFIGURED_SHARE = 0.3
 INTERVAL_SHARE = 0.2
 LEADER = -1  # as a fault's node: the leader at the time the fault starts
 
@@ -46,7 +48,12 @@ class Kind(enum.Enum):
     SNAPSHOT = "snapshot"
     ADD_NODE = "add node"
     REMOVE_NODE = "remove node"
+    STRAY_NODE = "stray node"  # a new node starts with any peers and is not set to join; it may be added later
+    WRONG_PEERS = "wrong peers"  # a node restarts with other peers, and perhaps with an empty disk
+    FOREIGN_NODE = "foreign node"  # an operator tries to add a node that has founded its own group
 
+
+MISTAKES = (Kind.STRAY_NODE, Kind.WRONG_PEERS, Kind.FOREIGN_NODE)  # rarer than the other faults, and drawn separately
 
 WEIGHTS = {
     Kind.POWER_CUT: 3,
@@ -114,11 +121,12 @@ class Plan:
     interval: bool  # all nodes run with `--sync interval`
     kinds: tuple[Kind, ...]
     faults: tuple[Fault, ...]
+    misconfigured_s: float = 0.0  # for so long after the start, one founder has other peers than the rest
 
 
 def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
     rng = Random(f"{seed}/plan")
-    kinds = tuple(kind for kind in Kind if rng.random() < 0.5) or (Kind.KILL,)
+    kinds = tuple(kind for kind in Kind if kind not in MISTAKES and rng.random() < 0.5) or (Kind.KILL,)
     if Kind.REMOVE_NODE in kinds and rng.random() < 0.5:  # runs that lose disks allow few removals
         kinds = tuple(kind for kind in kinds if kind not in (Kind.BIT_ROT, Kind.WIPE))
     nodes = rng.choice((3, 3, 3, 5, 5))
@@ -128,6 +136,11 @@ def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
     while (at_s := at_s + rng.expovariate(1 / MEAN_GAP_S)) < run_s:
         kind = rng.choices(kinds, weights)[0]
         faults.append(_draw_fault(rng, kind, at_s, nodes, run_s))
+    operator = Random(f"{seed}/mistakes")
+    mistakes = tuple(kind for kind in MISTAKES if operator.random() < 0.5)
+    for kind in mistakes:
+        for _ in range(operator.randint(1, MISTAKES_MAX)):
+            faults.append(_draw_fault(operator, kind, operator.uniform(0.0, run_s), nodes, run_s))
     slow_network = rng.random() < 0.25
     return Plan(
         seed=seed,
@@ -139,8 +152,9 @@ def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
         chunk_bytes=rng.choice((500, 4000, 128 * 1024)),
         segment_bytes=rng.choice((16, 64, 256)) * 1024,
         interval=rng.random() < INTERVAL_SHARE,
-        kinds=kinds,
-        faults=tuple(faults),
+        kinds=kinds + mistakes,
+        faults=tuple(sorted(faults, key=lambda fault: fault.at_s)),
+        misconfigured_s=operator.uniform(1.0, 4.0) if operator.random() < MISCONFIGURED_SHARE else 0.0,
     )
 
 

@@ -7,6 +7,7 @@ removed from a plan. Permanent disk damage is limited to a minority of the nodes
 from __future__ import annotations
 
 from collections.abc import Callable
+from random import Random
 from typing import TYPE_CHECKING, assert_never
 
 from quorate.consensus import operations
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
 JUMP_S = 7200.0
 CHANGE_S = 2.0
+FOUNDED_S = 1.5  # a single node has elected itself by then
 LEADER_MISSED_S = 2.5  # longer than an election
 
 
@@ -25,7 +27,7 @@ class Injector:
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self._running: dict[int, Callable[[], None]] = {}  # fault number -> function that ends it
-        self._started = 0
+        self._started = self._foreigners = 0
         self._over = False
         self.restart_after_s: dict[str, float] = {}  # of nodes that will crash inside an operation
         low, high = cluster.plan.usual_delay_s
@@ -33,6 +35,27 @@ class Injector:
 
     def schedule(self, fault: Fault) -> None:
         self._cluster.timeline.at(fault.at_s, lambda: self._begin(fault))
+
+    def misconfigure_founding(self) -> None:
+        """If the plan says so, give one founder too few or too many peers, and later restart it with the right ones."""
+        cluster = self._cluster
+        if not cluster.plan.misconfigured_s:
+            return
+        rng = Random(f"{cluster.plan.seed}/founding")
+        name, left_out = rng.sample(cluster.founders, 2)
+        node = cluster.nodes[name]
+        if rng.random() < 0.5:
+            node.peers = tuple(peer for peer in cluster.founders if peer != left_out)
+        elif (stray := cluster.add_spare()) is not None:
+            stray.joining = False
+            node.peers = (*cluster.founders, stray.name)
+
+        def correct() -> None:
+            node.peers = cluster.founders
+            node.crash(power=False)
+            node.start()
+
+        cluster.timeline.at(cluster.plan.misconfigured_s, correct)
 
     def clear_faults(self, sender: str, receiver: str) -> None:
         path = self._cluster.network.path(sender, receiver)
@@ -181,6 +204,13 @@ class Injector:
                     return self._remove_two_at_isolated_leader()
                 self._remove(node)
                 return None
+            case Kind.STRAY_NODE:
+                return self._stray(fault)
+            case Kind.WRONG_PEERS:
+                return self._restart_with_wrong_peers(fault, node)
+            case Kind.FOREIGN_NODE:
+                self._invite_foreigner()
+                return None
             case _:
                 assert_never(fault.kind)
 
@@ -255,6 +285,53 @@ class Injector:
                 for direction in ((node.name, other), (other, node.name)):
                     self.clear_faults(*direction)
             cluster.workload.change_group(lambda group: tuple(sorted({*group, node.name})))
+
+    def _wrong_peers(self, fault: Fault, name: str) -> tuple[str, ...]:
+        """Return a quorum of the group and any other nodes. Empty nodes that list only each other may found a group."""
+        cluster, rng = self._cluster, Random(fault.amount)
+        group = cluster.group()
+        extra = [other for other in (*cluster.nodes, "nowhere:7000") if rng.random() < 0.3]
+        return tuple(sorted({*rng.sample(group, len(group) // 2 + 1), *extra} - {name}))
+
+    def _stray(self, fault: Fault) -> Callable[[], None] | None:
+        cluster = self._cluster
+        node = cluster.add_spare()
+        if node is None:
+            return None
+        node.joining = False
+        if fault.other % 2:
+            node.peers = self._wrong_peers(fault, node.name)
+        node.start()
+
+        def add() -> None:
+            cluster.workload.change_group(lambda group: tuple(sorted({*group, node.name})) if len(group) < 5 else group)
+
+        return add if fault.choice else None
+
+    def _restart_with_wrong_peers(self, fault: Fault, node: SimNode) -> Callable[[], None] | None:
+        cluster = self._cluster
+        if not node.up or not cluster.checkers.effects:  # before the founding, wrong peers would prevent it
+            return None
+        node.peers, node.joining = self._wrong_peers(fault, node.name), fault.other == 0
+        if fault.choice and self._disks_get_lost() and cluster.may_lose_entries(node):
+            node.wipe()
+        return self._crash([node], power=False)
+
+    def _invite_foreigner(self) -> None:
+        """Start a node that founds a group of its own, and ask the leader to add it once both groups have an identity."""
+        cluster = self._cluster
+        if not all(hasattr(node, "storage") and node.storage.founding for node in cluster.nodes.values()):
+            return
+        self._foreigners += 1
+        foreigner = SimNode(cluster, f"foreign{self._foreigners}:7000", (), joining=False)
+        foreigner.start()
+
+        def add() -> None:
+            if foreigner.storage.founding is not None:
+                cluster.workload.change_group(lambda group: tuple(sorted({*group, foreigner.name})), tries=2)
+
+        cluster.timeline.after(FOUNDED_S, add)
+        cluster.timeline.after(FOUNDED_S + 3 * CHANGE_S, foreigner.retire)
 
     def _remove(self, node: SimNode) -> None:
         """Remove a node. In a run that loses disks, remove only a damaged one, so that a healthy quorum remains."""

@@ -53,7 +53,7 @@ def test_a_node_that_has_caught_up_is_added_and_a_member_removed() -> None:
         (change(), {"missing_entries": {"d": 5_000}}, "caught up"),
         (change(after=(*GROUP, "d", "e")), {"missing_entries": {"d": 0, "e": 0}}, "one node at a time"),
         (change(after=("a", "b", "d")), {}, "one node at a time"),
-        (change(after=GROUP), {}, "one node at a time"),
+        (change(after=GROUP), {"group": ("a", "b")}, "the members are now a, b"),
         (change(after=("b", "c")), {}, "must transfer leadership"),
         (change(before=("a",), after=()), {"group": ("a",)}, "one node at a time"),
     ],

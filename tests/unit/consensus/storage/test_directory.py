@@ -13,6 +13,7 @@ from crc32c import crc32c
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.storage.directory import lock_directory
 from quorate.consensus.storage.disk import DiskFull
+from quorate.consensus.storage.founding import Founding
 from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.records import FORMAT_VERSION
 from tests.simulation.machines.disk import SimulatedCrash
@@ -47,10 +48,40 @@ def test_a_directory_that_cannot_be_made_is_one_sentence(tmp_path: Path) -> None
         lock_directory(tmp_path / "file" / "data")
 
 
-def test_the_founders_are_those_of_the_first_start() -> None:
+def test_the_founders_can_be_corrected_only_until_the_node_has_entries() -> None:
     disk = new_disk()
-    opened(disk)
+    opened(disk, founders=("mistyped:1",))
+    journal = opened(disk).journal
+    append(journal, 1, 2)
+    journal.sync()
     assert opened(disk, founders=("other:1",)).founders == FOUNDERS
+
+
+def test_the_founding_record_is_kept_and_any_damage_to_it_is_detected() -> None:
+    disk, founding = new_disk(), Founding("00ff", FOUNDERS)
+    opened(disk).store_founding(founding)
+    disk.crash(power=True)
+    storage = opened(disk, founders=("other:1",))
+    assert (storage.founding, storage.founders) == (founding, FOUNDERS)
+    for offset in range(disk.size_bytes("founding")):
+        disk.flip_bit("founding", offset, 0)
+        with pytest.raises(DataDirectoryError, match="founding"):
+            opened(disk)
+        disk.flip_bit("founding", offset, 0)
+
+
+@pytest.mark.parametrize("power", [False, True])
+def test_a_crash_at_any_step_leaves_the_founding_record_whole_or_absent(power: bool) -> None:
+    founding = Founding("00ff", FOUNDERS)
+    for step in range(1, 6):
+        disk = new_disk()
+        storage = opened(disk)
+        disk.operations_until_crash = step
+        with pytest.raises(SimulatedCrash):
+            storage.store_founding(founding)
+        disk.crash(power=power)
+        assert opened(disk).founding in (None, founding)
+        opened(disk).store_founding(founding)
 
 
 def test_another_cluster_or_node_is_refused_by_name() -> None:
