@@ -4,6 +4,9 @@ A node's ID is its `host:port`, and a *link* is a connection between two Raft no
 
 A node dials a new peer immediately, because that peer may not know it yet. When a link ends, both nodes notice it at the
 same time. The one with the greater ID then redials first, so that their attempts rarely cross.
+
+If a name has several addresses, each first gets only a short time to accept, so that silent ones cost less than a
+second in total. Those that stayed silent are then tried again with the full timeout, in case they are merely far away.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from quorate.consensus.transport.stream import Cipher, Stream
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
 CONNECT_TIMEOUT_S = 2.0  # to connect and complete the handshake
+FIRST_TRIES_S = 0.5  # shared by the first tries of all addresses of a name
 REDIAL_S = 0.5  # between attempts; short enough to find a returning peer before an election ends
 DIAL_DELAY_S = 2.0  # how long the node with the lesser ID waits before it redials: four attempts by the other node
 
@@ -57,7 +61,8 @@ class Dialer:
     _identity: TlsIdentity | None
     _on_failure: Callable[[str, str], None]
     _timers: dict[str, RedialTimer] = field(default_factory=dict)
-    _untried: dict[str, list[SocketAddress]] = field(default_factory=dict)
+    # For each peer, the addresses to try and their timeouts. The first is that of the attempt in progress.
+    _tries: dict[str, list[tuple[SocketAddress, float]]] = field(default_factory=dict)
     open: dict[str, Connection] = field(default_factory=dict)  # the attempt in progress for each peer
 
     def dial(self, peer: str, now: float) -> None:
@@ -67,6 +72,10 @@ class Dialer:
 
     def is_dialled(self, peer: str) -> bool:
         return peer in self._timers
+
+    def has_reached(self, peer: str) -> bool:
+        """Return whether `peer` has accepted the connection of an attempt that is still in progress."""
+        return peer in self.open and self.open[peer].state is not ConnectionState.CONNECTING
 
     def forget(self, peer: str) -> None:
         """Stop dialing `peer`, and abort any attempt in progress."""
@@ -80,6 +89,7 @@ class Dialer:
 
     def end(self, peer: str) -> None:
         """Abort the attempt to dial `peer`, if there is one."""
+        self._tries.pop(peer, None)
         connection = self.open.pop(peer, None)
         if connection is not None:
             connection.close(self._selector)
@@ -101,7 +111,9 @@ class Dialer:
             if found is None:
                 continue  # the resolver wakes the loop when it has the answer
             timer.started(now)
-            self._untried[peer] = list(found.addresses)
+            count = len(found.addresses)
+            timeout_s = FIRST_TRIES_S / count if count > 1 else CONNECT_TIMEOUT_S
+            self._tries[peer] = [(address, timeout_s) for address in found.addresses]
             self._connect_next(peer, found.error, now)
 
     def connected(self, connection: Connection) -> bool:
@@ -115,6 +127,8 @@ class Dialer:
             raise OSError(code, os.strerror(code))
         if sock.getsockname() == sock.getpeername():
             raise OSError(errno.ECONNREFUSED, "the socket connected to itself")  # TCP allows it on loopback
+        _, timeout_s = self._tries[connection.peer][0]
+        connection.deadline += CONNECT_TIMEOUT_S - timeout_s  # the handshake gets the full time
         cipher = connection.stream.cipher
         connection.state = ConnectionState.GREETING if cipher is None else ConnectionState.SECURING
         if cipher is not None:
@@ -129,8 +143,12 @@ class Dialer:
         if self.open.get(connection.peer) is not connection:
             return
         del self.open[connection.peer]
+        tries = self._tries[connection.peer]
+        address, timeout_s = tries.pop(0)
         if not was_connecting:  # the address was reachable, so the others are not tried
-            self._untried.pop(connection.peer, None)
+            tries.clear()
+        elif timeout_s < CONNECT_TIMEOUT_S and now >= connection.deadline:
+            tries.append((address, CONNECT_TIMEOUT_S))
         self._connect_next(connection.peer, reason, now)
 
     def close(self) -> None:
@@ -139,19 +157,20 @@ class Dialer:
 
     def _connect_next(self, peer: str, reason: str, now: float) -> None:
         """Start connecting to the peer's next address. If none is left, report the last failure, `reason`."""
-        while self._untried.get(peer):
-            family, address = self._untried[peer].pop(0)
+        while tries := self._tries[peer]:
+            (family, address), timeout_s = tries[0]
             try:
-                self._connect(peer, family, address, now)
+                self._connect(peer, family, address, now + timeout_s)
                 return
             except OSError as error:
                 reason = f"{error.strerror or error}"
-        self._untried.pop(peer, None)
+                del tries[0]
+        del self._tries[peer]
         if peer in self._timers:
             self._timers[peer].started(now)  # counted from the failure, which leaves the peer time to dial
         self._on_failure(peer, reason)
 
-    def _connect(self, peer: str, family: int, address: tuple[str | int, ...], now: float) -> None:
+    def _connect(self, peer: str, family: int, address: tuple[str | int, ...], deadline: float) -> None:
         sock = socket.socket(family, socket.SOCK_STREAM)
         try:
             prepare(sock)
@@ -168,7 +187,7 @@ class Dialer:
             host=str(address[0]),
             peer=peer,
             is_outgoing=True,
-            deadline=now + CONNECT_TIMEOUT_S,
+            deadline=deadline,
         )
         self.open[peer] = connection
         connection.watch(self._selector)

@@ -216,7 +216,8 @@ class LinkSetup:
         if isinstance(reply, Refusal):
             return reply
         peer = hello.own.node
-        if peer in self.dialer.open and self._own.node > peer:
+        # An attempt that is still connecting has sent no hello, and may be waiting for a silent, outdated address.
+        if self.dialer.has_reached(peer) and self._own.node > peer:
             return Refusal(reason=Reason.CROSSED, detail=f"{self._own.node} is already connecting to {peer}")
         if peer not in self._links and not self.dialer.is_dialled(peer) and len(self._links) >= LINKS_MAX:
             detail = f"node {self._own.node} already has the maximum of {LINKS_MAX} peer connections"

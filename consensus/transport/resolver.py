@@ -1,6 +1,7 @@
-"""Resolves host names on a separate thread, so that an unresponsive DNS server never blocks Raft.
+"""Resolves host names on separate threads, so that an unresponsive DNS server never blocks Raft.
 
-Numeric addresses need no thread. Results are cached for only 5 s, so that a peer whose address changes is soon found.
+Lookups run concurrently, because the name of a dead machine can take many seconds to fail. Numeric addresses need no
+thread. Results are cached for only 5 s, so that a peer whose address changes is soon found.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 
 CACHED_S = 5.0
 ADDRESSES_MAX = 8  # per name
+THREADS_MAX = 8  # further lookups wait; a thread starts only if all others are busy
 NAMES_MAX = 256  # a safety bound, far above the number of peers
 
 SocketAddress = tuple[socket.AddressFamily, tuple[str, int] | tuple[str, int, int, int]]
@@ -25,14 +27,14 @@ class ResolvedName:
 
 
 class Resolver:
-    """A non-blocking resolver. One thread calls `look_up`, and the DNS thread calls `found` after each lookup."""
+    """A non-blocking resolver. One thread calls `look_up`, and a DNS thread calls `found` after each lookup."""
 
     def __init__(self, clock: Callable[[], float], found: Callable[[], None]) -> None:
         self._clock, self._found = clock, found
         self._cache: dict[str, tuple[float, ResolvedName]] = {}
         self._pending: set[str] = set()
         self._requests: queue.SimpleQueue[str | None] = queue.SimpleQueue()
-        self._thread: threading.Thread | None = None
+        self._threads = 0
 
     def look_up(self, peer: str) -> ResolvedName | None:
         """Return the peer's addresses, or `None` if the lookup is pending. In that case, call again after `found`."""
@@ -50,15 +52,26 @@ class Resolver:
                 return resolved
         if peer not in self._pending and len(self._pending) < NAMES_MAX:
             self._pending.add(peer)
-            if self._thread is None:
-                self._thread = threading.Thread(target=self._run, name="quorate-dns", daemon=True)
-                self._thread.start()
+            if self._threads < min(len(self._pending), THREADS_MAX):
+                self._start_thread()
             self._requests.put(peer)
         return None
 
     def stop(self) -> None:
-        """Ask the thread to stop, without joining it: it holds no resources and may be stuck in a slow lookup."""
-        self._requests.put(None)
+        """Ask the threads to stop, without joining them: they hold no resources and may be stuck in a slow lookup."""
+        for _ in range(self._threads):
+            self._requests.put(None)
+
+    def _start_thread(self) -> None:
+        try:
+            threading.Thread(target=self._run, name="quorate-dns", daemon=True).start()
+        except RuntimeError:
+            if (
+                not self._threads
+            ):  # otherwise the existing threads take the lookup, although the process is at its limit
+                raise
+        else:
+            self._threads += 1
 
     def _run(self) -> None:
         while (peer := self._requests.get()) is not None:
