@@ -157,8 +157,10 @@ def a3_an_old_acknowledgment_is_ignored(scenario: Scenario) -> None:
     scenario.campaign(leader)
     scenario.advance(0.2)
     network.cut(leader.name, slow.name, holds=False)
-    for other in others:  # these keep the leader in office, but acknowledge late
-        network.path(leader.name, other.name).delay_s = (0.3, 0.3)
+    for delay_s in (0.15, 0.3):  # in two steps, because one gap of that length could make the leader step down
+        for other in others:  # these keep the leader in office, but acknowledge late
+            network.path(leader.name, other.name).delay_s = (delay_s, delay_s)
+        scenario.advance(0.3)
     scenario.advance(acknowledged_s + 2.8 - scenario.cluster.timeline.now_s)
     scenario.one_by_one(leader, 20)
     network.clear_faults()
