@@ -127,13 +127,21 @@ class Changes:
         """Return whether a crashed node's session is left to expire, as `parts.py` and `RemoteLeaseMarker` arrange."""
         return node.workers.is_remote
 
-    def cut(self, node: Node) -> None:
+    def cut(self, node: Node, *, is_mute: bool = True, is_deaf: bool = True) -> None:
         """Cut a node off from the others. It keeps reading and committing its partitions after it was evicted."""
         world = self._world
         if not node.is_cut:
-            node.is_cut, lasts_s = True, self._leave(node)
+            node.is_mute, node.is_deaf, lasts_s = is_mute, is_deaf, self._leave(node)
             world.after(NOTICE_S, lambda: setattr(node, "has_noticed_cut", node.is_cut))
-            world.after(lasts_s, lambda: vars(node).update(is_cut=False, has_noticed_cut=False))
+            world.after(lasts_s, lambda: vars(node).update(is_mute=False, is_deaf=False, has_noticed_cut=False))
+
+    def mute(self, node: Node) -> None:
+        """Cut only what a node sends."""
+        self.cut(node, is_deaf=False)
+
+    def deafen(self, node: Node) -> None:
+        """Cut only what a node receives."""
+        self.cut(node, is_mute=False)
 
     def pause(self, node: Node) -> None:
         """Suspend a node's process. Its workers go on."""

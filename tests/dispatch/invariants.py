@@ -68,10 +68,12 @@ class Invariants:
         self._marks: Counter[int] = Counter()
         self._kills: Counter[int] = Counter()
         self._interrupted: dict[int, set[Node]] = {}  # the nodes that have stopped a run because of a cancellation
+        self._succeeded: dict[int, dict[int, Node]] = {}  # by key, the sessions and nodes in which a run has succeeded
         self.runs: list[Run] = []
         self._attempts: set[tuple[int, int]] = set()
         self._barred: dict[int, set[int]] = {}  # the sessions that have acknowledged a successful cancellation
         self.cancelled: set[int] = set()
+        self.cancelled_early: set[int] = set()  # those that every connected node knew as cancelled before they were due
         self.effects: Counter[int] = Counter()
         self.submitted: dict[int, float] = {}  # when the submits of ordered tasks began
         self.acknowledged: dict[int, float] = {}
@@ -161,6 +163,8 @@ class Invariants:
         self.failures[task.key] += has_failed
         if not has_failed:
             self.successes.ended(node, task.key)
+        if node.is_alive and not has_failed:
+            self._succeeded.setdefault(task.key, {})[node.keys.session] = node
         if node.is_alive and task.key in node.flow._tasks._cancels._cancelled:
             self._interrupted.setdefault(task.key, set()).add(node)
 
@@ -250,11 +254,21 @@ class Invariants:
         stopped = [node for node in self._interrupted.pop(answer.key, ()) if node.keys.session in heard]
         if stopped and answer.node is None and not self.has_faults:
             raise Violation(f"start not reported: key {answer.key} had started on {stopped[0].name}")
+        for session, node in self._succeeded.get(answer.key, {}).items():
+            self.checks["cancelled despite a success"] += 1
+            if session in heard and answer.key in self.cancelled_early:
+                raise Violation(f"success overridden: key {answer.key} has run on {node.name}, but is cancelled")
+            if session in heard and answer.node is None:
+                raise Violation(f"success not reported: key {answer.key} has run on {node.name}")
         for run in self.runs:
             # A node that marks a task cannot know of a run without a claim on another node.
             is_known = run.lease or is_marked_by_caller or not self.has_faults
             if run.key == answer.key and run.node.keys.session in heard and is_known:
                 raise Violation(f"cancelled task runs: {run}")
+
+    def told_running(self, key: int) -> None:
+        if key in self.cancelled_early and not self.starts[key] and self._world.scenario.lag_s < 0.1:
+            raise Violation(f"reported as running: key {key} has never started")
 
     def reported(self, progress: Progress) -> None:
         """Check that each record that is reported as finished has a mark or a stored successor."""

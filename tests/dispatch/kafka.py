@@ -138,16 +138,23 @@ class Kafka:
         self._world.after(self._world.jitter(self._world.chance.choice((0.01, 0.8))), partial(self._offer, offset))
 
     def _offer(self, offset: int) -> None:
-        key, queue, value = self.tier[offset]
-        number = self.number_of(key)
-        owner = next((node for node in self._world.living() if number in node.holdings.grants), None)
+        number = self.number_of(self.tier[offset][0])
+        owner, *others = [node for node in self._world.living() if number in node.holdings.grants] or [None]
         if owner is not None:
             self._world.reach(owner, Moment.DUE)
         if owner is None or not owner.is_alive or self.is_down:
             self.offer_later(offset)
             return
+        self._offer_to(owner, offset)
+        for other in others if self._world.scenario.has_duplicate_due_tasks else ():
+            self.tier[copy := next(self.numbers)] = self.tier[offset]  # each owner keeps its own account of the tier
+            self._offer_to(other, copy)
+
+    def _offer_to(self, owner: Node, offset: int) -> None:
+        key, queue, value = self.tier[offset]
+        origin = RecordOrigin(queue, "tier", self.number_of(key), 0, Source.TIER)
         owner.delayer.offered.add(offset)
-        owner.flow.offer_due(RawRecords(RecordOrigin(queue, "tier", number, 0, Source.TIER), [key], [value], [offset]))
+        owner.flow.offer_due(RawRecords(origin, [key], [value], [offset]))
 
 
 class Producer:

@@ -9,7 +9,7 @@ from itertools import count
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.cancels.cancels_table import CancelsTable, acknowledge
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable, evict_command
 from quorate.cluster.node.permits.permits_table import PermitsTable
@@ -50,6 +50,7 @@ class Ledger:
         self.elected_s = 0.0
         self._sessions: dict[str, int] = {}
         self.append([Opcode.OPEN_SESSION, "leader", 1])
+        self.append(acknowledge(1, 2**31, ()))  # the leader's own session runs no tasks
 
     def open(self, proposer: int, name: str) -> int:
         self.close(self._sessions.get(name, 0))
@@ -116,7 +117,7 @@ class Replica(KeyReads):
     def send(self, peer: str, data: bytes) -> None:
         world, target = self._world, self._world.nodes[peer]
         world.step(self._node)
-        if not (self._node.is_cut or target.is_cut or world.chance.random() < world.loss):
+        if not (self._node.is_mute or target.is_deaf or world.chance.random() < world.loss):
             self._arrival_s[peer] = max(self._arrival_s.get(peer, 0.0), world.now + world.jitter(0.004))
             world.at(self._arrival_s[peer], partial(target.receive, self._node.name, data), target)
 
@@ -174,7 +175,7 @@ class Replica(KeyReads):
 
     def _send_to_leader(self, arrive: Callable[[], None]) -> None:
         def deliver() -> None:
-            if self._node.is_cut or self._world.now < self._world.ledger.elected_s:
+            if self._node.is_mute or self._world.now < self._world.ledger.elected_s:
                 self._world.after(AGAIN_S, deliver, self._node)
             else:
                 arrive()
@@ -220,7 +221,7 @@ class Replica(KeyReads):
             self._world.after(self._world.ledger_delay_s(), self._apply, self._node)
 
     def _apply(self) -> None:
-        if self._node.is_cut:
+        if self._node.is_deaf:
             self._world.after(AGAIN_S, self._apply, self._node)
             return
         self._is_following = False

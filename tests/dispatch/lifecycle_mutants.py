@@ -7,7 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, SessionLookup
+from quorate.cluster.node.cancels.cancel_reporter import CancelReporter
 from quorate.cluster.node.cancels.cancelled_tasks import CancelledTasks, CancelReport
+from quorate.cluster.node.cancels.recent_runs import RecentRuns
+from quorate.cluster.node.flow.node_state import LiveNodeState
 from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
 from quorate.cluster.node.lifecycle.live_task import LiveTask, State
 from quorate.cluster.node.lifecycle.node_events import NodeEvents
@@ -21,7 +24,15 @@ from quorate.executor import Task
 from tests.dispatch import operator
 from tests.dispatch.changes import Changes
 from tests.dispatch.mutant import Mutant, Replacement
-from tests.dispatch.options import cancelling, harsh, outlasting, poisoned, retrying
+from tests.dispatch.options import (
+    cancelling,
+    cancelling_at_takeover,
+    cancelling_while_cut,
+    harsh,
+    outlasting,
+    poisoned,
+    retrying,
+)
 from tests.dispatch.scenario import ONCE, PLAIN, Scenario, Submit, contended, retried_twice, silent_borrower, trapped
 from tests.dispatch.workers import Worker
 
@@ -207,7 +218,16 @@ LIFECYCLE_MUTANTS = {
     "marked-though-it-had-begun": Mutant(
         (operator, "can_mark_cancelled", _mark_whatever_has_no_claim), "cancelled task runs", cancelling
     ),
-    "interrupted-and-not-named": Mutant((CancelledTasks, "ended", _nothing), "start not reported", cancelling),
+    "interrupted-and-not-named": Mutant((CancelReporter, "ended", _nothing), "start not reported", cancelling),
+    "a-finished-run-is-not-named": Mutant(
+        (RecentRuns, "add", _nothing), "success not reported", cancelling_at_takeover
+    ),
+    "a-duplicate-is-marked-before-all-have-looked": Mutant(
+        (LiveNodeState, "unacknowledged_cancels", lambda *_: set()), "success overridden", cancelling_while_cut
+    ),
+    "a-claim-to-mark-is-a-run": Mutant(
+        (operator, "is_about_to_mark", lambda *_: False), "reported as running", cancelling_while_cut
+    ),
     "deaths-are-not-counted": Mutant((run_rules, "judge", _nothing), "deaths not counted", poisoned),
     "suspects-run-together": Mutant((Steps, "claim", _claim_suspects_together), "wrong outcome", poisoned),
     "a-death-is-guessed": Mutant((Evidence, "interruption", _guess_a_death), "death guessed", poisoned),

@@ -48,12 +48,15 @@ class Inbox(FlowInbox):
 
 
 class Node:
-    """`is_cut` means that the node reaches Kafka but no other node, and `has_noticed_cut` that it knows."""
+    """No other node receives what a node sends while it `is_mute`, and it receives nothing while it `is_deaf`.
+
+    It reaches Kafka in both cases. `has_noticed_cut` means that it knows.
+    """
 
     def __init__(self, world: World, name: str, *, is_voter: bool, is_special: bool) -> None:
         self._world, self.name, self.is_voter, self.is_special = world, name, is_voter, is_special
         self.is_alive, self.paused_until_s = True, 0.0
-        self.is_cut = self.has_noticed_cut = self.is_drained = self.is_stopping = False
+        self.is_mute = self.is_deaf = self.has_noticed_cut = self.is_drained = self.is_stopping = False
         self._turn_s, self._spins = float("inf"), 0
         self.clock_error_ms = world.changes.boot_clock_error_ms
         self._proposal: Future[Any] | None = None
@@ -91,6 +94,10 @@ class Node:
     @property
     def has_lease(self) -> bool:
         return self._world.now < self.keys.lease()[1]
+
+    @property
+    def is_cut(self) -> bool:
+        return self.is_mute or self.is_deaf
 
     @property
     def is_cut_off(self) -> bool:

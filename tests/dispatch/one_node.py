@@ -158,6 +158,9 @@ class State:
     def cancellations(self) -> int:
         return self.cancelled
 
+    def unacknowledged_cancels(self, keys: Sequence[int]) -> set[int]:
+        return set()
+
 
 class OneNode:
     """The owner of one partition. The key of a submitted task is its offset plus one."""

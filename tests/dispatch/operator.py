@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -11,8 +11,10 @@ from quorate.cluster.node.cancels.cancel_answer import (
     LedgerFacts,
     can_mark_cancelled,
     decide_answer,
+    is_about_to_mark,
     unacknowledged_sessions,
 )
+from quorate.cluster.node.cancels.cancels import MARK_WAIT_S
 from quorate.cluster.node.cancels.cancels_table import unwanted
 from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
 from quorate.cluster.node.limits.renames import Rename
@@ -20,7 +22,9 @@ from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of, queue_of
 from quorate.cluster.values.log.topics import DEFAULT_LANE
+from quorate.cluster.values.task import CancelState
 from quorate.consensus import Decision, Outcome, operations
+from tests.dispatch.invariants import Violation
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.limit_pausing import LimitPausing
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT
@@ -41,6 +45,7 @@ class Operator:
         self._world = world
         self.resolved: set[int] = set()
         self._retried: set[int] = set()
+        self.open_cancels = 0  # the calls that have not been answered
         self.pausing = LimitPausing(world)
 
     def resume(self, _: Node) -> None:
@@ -120,6 +125,14 @@ class Operator:
     def cancel_expensive(self, _: Node) -> None:
         self._cancel([key for key, submit in self._world.submits.items() if submit.cost > EXPENSIVE], is_forced=False)
 
+    def cancel_delayed(self, _: Node) -> None:
+        """Cancel the delayed tasks that are not due yet."""
+        world = self._world
+        due_s = {key: one.at_s + one.delay_s for key, one in world.submits.items() if one.at_s <= world.now}
+        keys = [key for key in due_s if due_s[key] > world.now]
+        world.invariants.cancelled_early.update(key for key in keys if due_s[key] > world.now + world.scenario.lag_s)
+        self._cancel(keys, is_forced=False)
+
     def cancel(self, _: Node, *, is_forced: bool = False) -> None:
         """Cancel some tasks, with a preference for running ones."""
         world = self._world
@@ -133,18 +146,34 @@ class Operator:
             world.trace(f"the operator cancels {keys}")
             world.invariants.cancelled.update(keys)
             world.debouncing.cancelled(keys)
-            [number] = world.ledger.append(unwanted(keys, is_forced=is_forced))
-            self._await_acknowledgments(keys, number, world.now + PATIENCE_S)
+            self._call_cancel(keys, is_forced, world.now + world.scenario.cancel_timeout_s)
+
+    def _call_cancel(self, keys: list[int], is_forced: bool, deadline_s: float) -> None:
+        """Make one call, and repeat it for the unsure keys until the deadline, as a client does."""
+        world = self._world
+
+        def answered(unsure: list[int]) -> None:
+            self.open_cancels -= 1
+            if unsure and world.now < deadline_s:
+                self._call_cancel(unsure, is_forced, deadline_s)
+            elif unsure and world.scenario.cancel_timeout_s:
+                raise Violation(f"cancellation timed out: keys {unsure}")
+
+        self.open_cancels += 1
+        [number] = world.ledger.append(unwanted(keys, is_forced=is_forced))
+        self._await_acknowledgments(keys, number, world.now + PATIENCE_S, answered)
 
     def kill(self, node: Node) -> None:
         self.cancel(node, is_forced=True)
 
-    def _await_acknowledgments(self, keys: list[int], number: int, until_s: float) -> None:
+    def _await_acknowledgments(
+        self, keys: list[int], number: int, until_s: float, answered: Callable[[list[int]], None]
+    ) -> None:
         """Take the remaining steps of `Cancels.cancel`, which cannot run here because it blocks."""
         world, state = self._world, self._world.ledger.cancels.state
         silent = unacknowledged_sessions(state, number, list(world.ledger.renewed_s))
         if silent and world.now < until_s:
-            world.after(POLL_S, partial(self._await_acknowledgments, keys, number, until_s))
+            world.after(POLL_S, partial(self._await_acknowledgments, keys, number, until_s, answered))
             return
         safe = [
             key for key in keys if not silent and can_mark_cancelled(self._facts(key), state.started, self._session)
@@ -153,9 +182,21 @@ class Operator:
         def mark() -> None:
             if safe:
                 world.ledger.decide(operations.cancel(safe))
+            await_marks(world.now + MARK_WAIT_S)
+
+        def await_marks(until_s: float) -> None:
+            is_awaited = any(is_about_to_mark(self._facts(key), state.started, self._session) for key in keys)
+            if is_awaited and not silent and world.now < until_s:
+                world.after(POLL_S, partial(await_marks, until_s))
+                return
+            unsure = []
             for facts in map(self._facts, keys):
                 answer = decide_answer(facts, state.started, self._session, silent_nodes=[*map(str, silent)], attempt=0)
                 world.invariants.answered(answer, is_marked_by_caller=facts.key in safe, heard=heard)
+                if answer.state is CancelState.RUNNING and not silent:
+                    world.invariants.told_running(facts.key)
+                unsure += [facts.key] * (answer.state is CancelState.UNSURE)
+            world.after(POLL_S, partial(answered, unsure))
 
         heard = set(world.ledger.renewed_s)
         world.after(world.ledger_delay_s(), mark)

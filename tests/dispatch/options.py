@@ -22,6 +22,7 @@ from tests.dispatch.scenario import (
     GARBAGE,
     LIMITED,
     ONCE,
+    ONE_WAY_CUTS,
     PLAIN,
     POISON,
     RENAMED,
@@ -232,6 +233,41 @@ def cancelling(seed: int) -> Scenario:
     return replace(base, submits=submits, changes=[*base.changes[: seed % 3], *changes], handlers=handlers)
 
 
+def cancelling_while_cut(seed: int) -> Scenario:
+    """Return delayed tasks that are cancelled while a node is away, and become due as it leaves or returns."""
+    chance = random.Random(f"cancelling while cut {seed}")
+    absence_s = chance.choice((1.0, 3.0, 4.0, 8.0))
+    submits = [
+        Submit(
+            chance.choice((PLAIN, PLAIN, PLAIN, ONCE)),
+            run_s=chance.choice((0.001, 0.001, 0.1, 1.0)),
+            failures=chance.choice((0, 0, 0, 1)),
+            records=chance.choice((1, 2)),
+            has_result=chance.random() < 0.3,
+            delay_s=1.0 + chance.choice((chance.uniform(0.1, 1.0), absence_s + chance.uniform(-0.3, 0.1))),
+        )
+        for _ in range(10)
+    ]
+    fault = Change(1.0, chance.choice((*ONE_WAY_CUTS, *ONE_WAY_CUTS, *FAULTS)), chance.randrange(3))
+    return Scenario(
+        seed=seed,
+        submits=submits,
+        changes=[fault, Change(chance.uniform(0.9, 1.5), "cancel_delayed"), Change(chance.uniform(1, 3), "cancel")],
+        lag_s=chance.choice((0.02, 0.3)),
+        absences_s=[absence_s],
+        cancel_timeout_s=30.0,
+        has_duplicate_due_tasks=True,
+    )
+
+
+def cancelling_at_takeover(seed: int) -> Scenario:
+    """Return tasks that succeed on a node that is cut off, and are cancelled while the next owner claims them."""
+    chance = random.Random(f"cancelling at takeover {seed}")
+    submits = [Submit(PLAIN, 0.9, run_s=0.3) for _ in range(3)]
+    changes = [Change(1.0, chance.choice(("cut", "mute"))), Change(chance.uniform(1.25, 1.6), "cancel")]
+    return replace(cancelling_while_cut(seed), submits=submits, changes=changes, lag_s=0.3, absences_s=[3.0])
+
+
 def poisoned(seed: int) -> Scenario:
     """Return a task that kills its node whenever it runs, at once or after a while, beside harmless ones."""
     chance = random.Random(f"poisoned {seed}")
@@ -246,6 +282,8 @@ def any_scenario(seed: int) -> Scenario:
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
     shapes += recovering, ambushed, bystander, sharing, quotas, crowded
     shape = shapes[seed % len(shapes)]
+    if shape is cancelling and seed // len(shapes) % 2:
+        return cancelling_while_cut(seed) if seed % 3 else cancelling_at_takeover(seed)
     return (
         shape(seed)
         if shape in (poisoned, recovering, bystander, crowded)

@@ -22,6 +22,7 @@ GARBAGE = "garbage"  # the record is not a task
 TENANT_LIMIT = 2
 OUTAGE_S = 2.0
 FAULTS = ("crash", "cut", "pause")  # of one node
+ONE_WAY_CUTS = ("mute", "deafen")
 CLUSTER_FAULTS = ("crash_all", "crash_leader", "crash_broker")
 
 
@@ -116,6 +117,8 @@ class Scenario:
     traps: Sequence[Trap] = ()
     checks_recovery: bool = False
     absences_s: Sequence[float] = (1.0, 3.0, 4.5, 8.0)  # of a cut or pause; 4.5 s outlast a lease, and 8 s a session
+    cancel_timeout_s: float = 0.0  # how long a caller repeats a cancellation whose answer is "unsure"
+    has_duplicate_due_tasks: bool = False  # whether both an evicted owner and the new one receive a due task
     remote: Collection[str] = ()
     retries_dead: bool = False
     handlers: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
@@ -134,12 +137,13 @@ class Scenario:
     @property
     def has_only_poison(self) -> bool:
         """Whether nodes die only of poison tasks, so that no harmless task may be blamed."""
-        return not self.fault_step and not self._has(*FAULTS, *CLUSTER_FAULTS)
+        return not self.fault_step and not self._has(*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS)
 
     @property
     def is_connected(self) -> bool:
         """Whether all living nodes always hear each other."""
-        return not (self.loss or self.step_fault in ("cut", "pause") or self._has("cut", "pause", "crash_leader"))
+        absences = "cut", "pause", *ONE_WAY_CUTS
+        return not (self.loss or self.step_fault in absences or self._has(*absences, "crash_leader"))
 
     def _has(self, *actions: str) -> bool:
         return any(each.action in actions for each in (*self.changes, *self.traps))

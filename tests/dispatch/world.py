@@ -280,5 +280,6 @@ class World:
         parts["bursts"] = self.debouncing.left()
         parts["claims"] = list(self.ledger.machine.claims.all())
         parts["runs"] = list(self.invariants.runs)
+        parts["cancellations"] = self.scenario.cancel_timeout_s and self.operator.open_cancels
         parts["dead tasks"] = self.operator.to_retry()
         return {name: part for name, part in parts.items() if part}

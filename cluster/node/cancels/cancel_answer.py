@@ -5,7 +5,8 @@ The task may be running on any node, so the node that handles the request (`node
 1. It records the request in the ledger.
 2. It waits for every node to acknowledge the request and to report whether it had started the task. A node that does
    not acknowledge in time is *silent*.
-3. If no node is silent and `can_mark_cancelled` allows it, it marks the task with the outcome "cancelled".
+3. If no node is silent and `can_mark_cancelled` allows it, it marks the task with the outcome "cancelled". If a
+   node `is_about_to_mark` the task itself, it waits briefly for that instead.
 4. It calls `decide_answer`, which returns the first answer that applies:
 
     the task is marked as cancelled      -> cancelled, or unsure while a node is silent
@@ -77,6 +78,18 @@ def can_mark_cancelled(facts: LedgerFacts, started: Mapping[int, int], session_i
         return True
     _, is_open = session_info(session)
     return not is_open
+
+
+def is_about_to_mark(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:
+    """Return whether a live node has claimed the task only to end it. Call this only after all sessions acknowledged.
+
+    A node that has acknowledged a cancellation without reporting a start will never start the task.
+    """
+    claim = facts.claim
+    if facts.outcome is not None or claim is None or claim.state is not ClaimState.HELD or facts.key in started:
+        return False
+    _, is_open = session_info(claim.session)
+    return is_open
 
 
 def decide_answer(

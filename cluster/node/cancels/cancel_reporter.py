@@ -13,16 +13,17 @@ start after its cancellation was reported.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from quorate.cluster.node.cancels.cancelled_tasks import CancelledTasks, CancelReport
 from quorate.cluster.node.cancels.cancels_table import CancelRequest, CancelsState, CancelsTable, acknowledge
+from quorate.cluster.node.cancels.recent_runs import RecentRuns
 from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR
 from quorate.cluster.node.lifecycle.task_life import TaskLife
-from quorate.consensus import KeyService
+from quorate.consensus import KeyService, Outcome
 from quorate.executor import Executor, ExecutorStopped, Task
 
 KILL_AFTER_S = 1.0  # lets the handler clean up first
@@ -54,7 +55,9 @@ class CancelReporter:
     ) -> None:
         self._table, self._ledger, self._executor, self._wake = table, ledger, executor, wake
         self._life = life
-        self._cancelled = CancelledTasks()  # the cancelled tasks that are still in flight on this node
+        self._cancelled = CancelledTasks(self._has_unrecorded_run)
+        self._recent_runs = RecentRuns()
+        self._leased_until = 0.0  # as of this turn's snapshot
         self._pending: _PendingReport | None = None
         self._reported = (0, 0)  # the session, and the number of the newest cancellation that it has reported
         self._retry_at = 0.0
@@ -67,11 +70,13 @@ class CancelReporter:
 
     def refresh(self) -> bool:
         """Take a new snapshot of the cancellations, and return whether it has changed."""
+        _, self._leased_until = self._ledger.lease()  # read first, so that the snapshot is at least as new
         before, self._state = self._state, self._table.state
         return self._state is not before
 
-    def ended(self, keys: Iterable[int]) -> None:
+    def ended(self, keys: Sequence[int]) -> None:
         """Record that these tasks had started, in case any of them is being cancelled."""
+        self._recent_runs.add(keys)
         if self._cancelled.is_open:
             for key in keys:
                 self._cancelled.ended(key)
@@ -88,8 +93,12 @@ class CancelReporter:
 
     def turn(self, now: float) -> None:
         """Withdraw or interrupt the cancelled tasks, and send a report if there is anything new."""
-        if not self._state.number:  # nothing was ever cancelled
-            return
+        if self._state.number:  # otherwise nothing was ever cancelled
+            self._stop_and_report(now)
+        if now < self._leased_until:
+            self._recent_runs.forget_old(self._life.keys(), now)
+
+    def _stop_and_report(self, now: float) -> None:
         to_stop = self._cancelled.update(self._state, self._in_flight, now)
         with suppress(ExecutorStopped):  # a stopped executor runs nothing and returns its tasks
             if to_stop.interrupt:
@@ -102,6 +111,9 @@ class CancelReporter:
     def _in_flight(self, keys: Iterable[int]) -> Mapping[int, bool]:
         """Return those of `keys` that are in flight here, each with True if the executor has it (running or queued)."""
         return {key: self._life.state(key) in IN_EXECUTOR for key in keys if key in self._life}
+
+    def _has_unrecorded_run(self, key: int) -> bool:
+        return key in self._recent_runs and self._ledger.outcome(key) is Outcome.CANCELLED
 
     def _finish_report(self, now: float) -> None:
         """Process the ledger's answer to the pending report, if it has arrived."""

@@ -11,6 +11,10 @@ ledger yet. For example, if change 7 cancels such a task:
 2. The node waits until the task is no longer in flight, but at most `STOP_WAIT_S`.
 3. `report` acknowledges change 7, and says whether the task had already started. A task that did not stop in time
    counts as started.
+
+Another node that has the same task in flight marks it as cancelled without waiting for the acknowledgments. A run that
+ended here before this node saw the change then has no trace in the ledger, so the report names that task as started too
+(`recent_runs.py`).
 """
 
 from __future__ import annotations
@@ -59,9 +63,13 @@ class _CancelledTask:
 
 
 class CancelledTasks:
-    """The cancelled tasks of one node, bounded by its tasks in flight. Not thread-safe."""
+    """The cancelled tasks of one node, bounded by its tasks in flight. Not thread-safe.
 
-    def __init__(self) -> None:
+    `has_unrecorded_run` returns whether a task has run on this node, although the ledger has it as cancelled.
+    """
+
+    def __init__(self, has_unrecorded_run: Callable[[int], bool] = lambda key: False) -> None:
+        self._has_unrecorded_run = has_unrecorded_run
         self._number = 0  # the number of the newest change that `update` has seen
         self._tasks: dict[int, _CancelledTask] = {}
         self._started_to_report: dict[int, None] = {}  # an ordered set of keys
@@ -89,6 +97,11 @@ class CancelledTasks:
         if state.number != self._number:
             for key, is_in_executor in in_flight(state.unwanted).items():
                 self._track(key, is_in_executor, state.unwanted[key], interrupts, now)
+            self._started_to_report.update(
+                (key, None)
+                for key, request in state.unwanted.items()
+                if request.number > self._number and self._has_unrecorded_run(key)
+            )
             self._number = state.number
         if self._tasks:
             self._decide(in_flight(self._tasks), now)
@@ -143,5 +156,5 @@ class CancelledTasks:
                 continue  # it still has time to stop
             if not task.is_decided:
                 task.is_decided = True
-                if task.has_started:
+                if task.has_started or self._has_unrecorded_run(key):
                     self._started_to_report[key] = None

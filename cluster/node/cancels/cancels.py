@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
+from quorate.cluster.clocks import polling
 from quorate.cluster.node.cancels.cancel_answer import (
     LedgerFacts,
     can_mark_cancelled,
     decide_answer,
+    is_about_to_mark,
     unacknowledged_sessions,
 )
 from quorate.cluster.node.cancels.cancels_table import CancelsTable, unwanted
@@ -27,6 +29,7 @@ from quorate.cluster.values.task import Cancellation
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, Outcome
 
 ACK_TIMEOUT_S = 3.0  # how long one call waits for a silent node; the caller can retry
+MARK_WAIT_S = 1.0  # how long it waits for a node that has claimed a task in order to mark it
 PAUSE_S, PAUSE_MAX_S = 0.001, 0.02
 
 _log = logging.getLogger(__name__)
@@ -57,10 +60,16 @@ class Cancels:
         # A silent node may be running one of the tasks, so nothing can be marked until it has acknowledged.
         if not silent_sessions:
             self._mark([one.key for one in after_acks if can_mark_cancelled(one, started, session_names)], deadline)
+            self._await_marks(keys, started, session_names, deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
         after_marks = self._ledger_facts(keys)
+
+        def attempts_made(facts: LedgerFacts) -> int:
+            """Return the latest attempt number, without a claim that serves only to mark the task."""
+            return facts.attempt - (not silent_sessions and is_about_to_mark(facts, started, session_names))
+
         # Marking a task removes its claim, so the attempt number comes from the two earlier reads.
-        attempts = (max(first.attempt, second.attempt) for first, second in zip(initial, after_acks, strict=True))
+        attempts = (max(one.attempt, attempts_made(later)) for one, later in zip(initial, after_acks, strict=True))
         return [
             decide_answer(final, started, session_names, silent_nodes=silent_nodes, attempt=attempt)
             for final, attempt in zip(after_marks, attempts, strict=True)
@@ -86,6 +95,14 @@ class Cancels:
                 return unacknowledged
             time.sleep(pause_s)
             pause_s = min(pause_s * 1.5, PAUSE_MAX_S)
+
+    def _await_marks(
+        self, keys: Sequence[int], started: Mapping[int, int], names: SessionNames, deadline: float
+    ) -> None:
+        """Wait until no node is about to mark one of these tasks, which would otherwise be reported as running."""
+        for _ in polling(min(MARK_WAIT_S, (deadline - time.monotonic()) / 2), PAUSE_MAX_S):
+            if not (keys := [one.key for one in self._ledger_facts(keys) if is_about_to_mark(one, started, names)]):
+                return
 
     def _mark(self, keys: Sequence[int], deadline: float) -> None:
         """Mark keys as cancelled. The ledger skips those that were claimed or executed in the meantime."""

@@ -4,8 +4,8 @@ One task can reach several nodes, or be stored in several records. Before a reco
 therefore looks up the task's key in the ledger:
 
 - If the task has already finished or has moved on to a later attempt, the record is completed without running.
-- If the task is running elsewhere or awaits an operator's decision, the record is held outside its queue. The counters
-  call such a record "parked".
+- If the task is running elsewhere, or awaits an operator's decision or the acknowledgments of its cancellation, the
+  record is held outside its queue. The counters call such a record "parked".
 - Otherwise the record is admitted.
 
 An admitted task with named limits then needs a permit (`holds/limiting.py`). One that will first wait for its check, or
@@ -185,6 +185,8 @@ class Delivery:
             ]
         # Hold the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
         to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
+        if not origin.queue.ordered:  # an ordered task never runs without a claim, and its successors are waiting
+            to_hold |= self._node.unacknowledged_cancels(keys)
         # Hold the tasks that are out on loan. When lending, also hold those that are in flight here.
         if is_lending or self._lender.keys:
             to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}

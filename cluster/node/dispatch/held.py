@@ -1,10 +1,12 @@
 """Sets aside Kafka records whose tasks cannot be dispatched yet, and detects when that changes.
 
-A record is *held*, outside its queue, for one of three reasons:
+A record is *held*, outside its queue, for one of four reasons:
 
 - The open session of another node has claimed its key.
 - Its key is in doubt.
 - Its task is already in flight on this node, or this node has lent it to another node with free workers.
+- Its task is being cancelled, and some node has yet to acknowledge that. That node may be running the task without a
+  claim, and marking the task as cancelled now would override its success.
 
 The record is held until the reason goes away, or until the ledger records the key as executed. Held keys are polled in
 the local replica of the ledger, which costs no network traffic.
@@ -17,7 +19,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 
 from quorate.cluster.node.counters import add_count
-from quorate.cluster.node.dispatch.instructions import Ledger
+from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
 from quorate.cluster.values.log.records import RecordOrigin
 from quorate.consensus import Claim, ClaimState
 
@@ -53,8 +55,8 @@ class HeldRecords:
         counts: The number of held records in each queue and partition.
     """
 
-    def __init__(self, ledger: Ledger) -> None:
-        self._ledger = ledger
+    def __init__(self, ledger: Ledger, node: NodeState) -> None:
+        self._ledger, self._node = ledger, node
         self._polled: dict[int, list[Entry]] = {}
         self._in_doubt: dict[int, list[Entry]] = {}
         self._doubts_ended = 0  # the ledger's count of ended doubts at the last poll
@@ -108,7 +110,7 @@ class HeldRecords:
         # Read the claims before asking which keys are executed. Executing a key removes its claim, so in the opposite
         # order, a key that is executed between the two reads would look free.
         claims = self._ledger.claims_among(keys)
-        blocked = blocked_keys(claims, self._ledger, own_is_free=True)
+        blocked = blocked_keys(claims, self._ledger, own_is_free=True) | self._node.unacknowledged_cancels(keys)
         doubted = {claim.key for claim in claims if claim.state is ClaimState.IN_DOUBT}
         finished: list[Entry] = []
         free: list[Entry] = []

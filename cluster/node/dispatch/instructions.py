@@ -292,3 +292,6 @@ class NodeState(Protocol):
 
     def cancellations(self) -> int:
         """Return a number that changes whenever tasks are cancelled."""
+
+    def unacknowledged_cancels(self, keys: Sequence[int]) -> set[int]:
+        """Return those of the keys that have a cancellation which some open session has not acknowledged."""

@@ -85,7 +85,7 @@ class TaskQueues:
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
         self._ledger, self._node = ledger, node
         self._index = Index(cache_bytes)
-        self._held = HeldRecords(ledger)  # the records that are held outside their queue
+        self._held = HeldRecords(ledger, node)  # the records that are held outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders, node.predecessors)

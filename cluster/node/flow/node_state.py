@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Protocol
 
+from quorate.cluster.node.cancels.cancel_answer import unacknowledged_sessions
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.handlers.labels import ClusterLabels
@@ -186,3 +187,11 @@ class LiveNodeState:
     def cancellations(self) -> int:
         """Return a number that increases whenever the table of cancellations changes."""
         return self._context.cancels.state.number
+
+    def unacknowledged_cancels(self, keys: Sequence[int]) -> set[int]:
+        """Return those of the keys that have a cancellation which some open session has not acknowledged."""
+        state = self._context.cancels.state
+        if not (state.unwanted and (cancelled := [key for key in keys if key in state.unwanted])):
+            return set()
+        sessions = [each.number for each in self._context.ledger.sessions() if each.open]
+        return {key for key in cancelled if unacknowledged_sessions(state, state.unwanted[key].number, sessions)}

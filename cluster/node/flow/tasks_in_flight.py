@@ -158,7 +158,7 @@ class TasksInFlight:
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
         """Handle any other outcomes of runs and checks."""
-        self._cancels.ended(outcome.key for outcome in outcomes if outcome.status is not Status.RETURNED)
+        self._cancels.ended([outcome.key for outcome in outcomes if outcome.status is not Status.RETURNED])
         if self._can_gather(successes_of(outcomes), now):
             self.gathering.add(outcomes, self._received_s)
         else:

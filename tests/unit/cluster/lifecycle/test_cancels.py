@@ -16,6 +16,7 @@ from quorate.cluster.node.cancels.cancel_answer import (
 )
 from quorate.cluster.node.cancels.cancelled_tasks import STOP_WAIT_S, CancelledTasks, CancelReport, Interrupts
 from quorate.cluster.node.cancels.cancels_table import CancelRequest, CancelsState, CancelsTable, acknowledge, unwanted
+from quorate.cluster.node.cancels.recent_runs import REMEMBERED_S, RecentRuns
 from quorate.cluster.values.task import CancelState
 from quorate.consensus import Claim, ClaimState, Outcome
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
@@ -189,6 +190,28 @@ def test_a_run_that_does_not_heed_counts_as_begun_and_holds_up_nobody() -> None:
     hands.now += STOP_WAIT_S
     hands.look(1, {1: False})
     assert hands.withdrawals.report() == CancelReport(1, (1,))
+
+
+def test_a_run_that_ended_before_the_change_arrived_is_named_if_the_ledger_has_no_trace_of_it() -> None:
+    hands, overridden = Hands(k2=False, k3=False), {1}
+    hands.withdrawals = CancelledTasks(overridden.__contains__)
+    hands.look(1, {1: False, 2: False, 3: False})
+    assert hands.withdrawals.report() == CancelReport(0, (1,))
+    overridden.add(2)  # another node's mark was committed before this node's
+    hands.keys.clear()
+    hands.look(1, {})
+    assert hands.withdrawals.report() == CancelReport(1, (1, 2))
+
+
+def test_a_run_is_remembered_for_a_full_period_after_its_task_was_last_in_flight() -> None:
+    runs = RecentRuns()
+    runs.add([1, 2])
+    remembered = []
+    for period, in_flight in enumerate(([2, 3], [], [])):
+        for now in (period * REMEMBERED_S, (period + 0.9) * REMEMBERED_S):
+            runs.forget_old(in_flight, now)
+        remembered.append([key for key in (1, 2, 3) if key in runs])
+    assert remembered == [[1, 2], [2], []]
 
 
 def test_a_later_change_does_not_hold_up_the_report_of_an_earlier_one() -> None:
