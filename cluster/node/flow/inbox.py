@@ -17,6 +17,7 @@ from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
+from quorate.cluster.clocks import next_item
 from quorate.cluster.values.log.log_events import LogEvent, Scanned
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Outcome, Status
@@ -124,7 +125,7 @@ class FlowInbox:
         """Return what has arrived, after waiting up to `wait_s` for the first item."""
         items: list[Item] = []
         try:
-            items.append(self._items.get(timeout=wait_s))
+            items.append(next_item(self._items, wait_s))
             while len(items) < ITEMS_MAX:
                 items.append(self._items.get_nowait())
         except queue.Empty:

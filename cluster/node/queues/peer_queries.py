@@ -14,6 +14,7 @@ import secrets
 import time
 from collections.abc import Callable
 
+from quorate.cluster.clocks import next_item
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, Why, decode_message, encode_message
 from quorate.cluster.node.queues.unfinished_pages import Query
@@ -58,7 +59,7 @@ class PeerQueries:
             replies = {self._address: self._answer(query)}
             with contextlib.suppress(queue.Empty):
                 while not peers <= replies.keys():
-                    peer, reply = inbox.get(timeout=max(0.0, deadline - time.monotonic()))
+                    peer, reply = next_item(inbox, deadline - time.monotonic())
                     replies[peer] = reply
             return replies
         finally:
