@@ -9,6 +9,7 @@ from __future__ import annotations
 import tempfile
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -66,9 +67,9 @@ def _handler_problems(settings: NodeSettings) -> Iterator[str]:
     except START_ERRORS as error:
         yield str(error)
         return
-    with tempfile.TemporaryDirectory(prefix="quorate-check-") as scratch:
-        handlers = NodeHandlers(_isolated_settings(settings, Path(scratch)), executor, failed=lambda error: None)
+    with ExitStack() as stack:
         try:
+            handlers = NodeHandlers(_isolated_settings(settings, stack), executor, failed=lambda error: None)
             handlers.load_plugins()
             executor.start(HANDLERS_S)  # the same timeout for imports and start hooks as in a real start
             deadline = time.monotonic() + HANDLERS_S
@@ -89,7 +90,18 @@ def _handler_problems(settings: NodeSettings) -> Iterator[str]:
             executor.stop(0.0)
 
 
-def _isolated_settings(settings: NodeSettings, scratch: Path) -> NodeSettings:
-    """Return settings that use neither the plugin store nor the worker port of a node that may be running."""
+def _isolated_settings(settings: NodeSettings, stack: ExitStack) -> NodeSettings:
+    """Return settings that use neither the plugin store nor the worker port of a node that may be running.
+
+    Only plugins need a temporary directory, which `stack` removes.
+    """
+    if settings.plugins is not None:
+        try:
+            scratch = stack.enter_context(tempfile.TemporaryDirectory(prefix="quorate-check-"))
+        except OSError as error:
+            raise SettingsError(
+                f"--plugins needs a temporary directory: set TMPDIR to a writable directory ({error})"
+            ) from None
+        settings = replace(settings, data_dir=Path(scratch))
     host = settings.workers_listen and settings.bound(settings.workers_listen).rpartition(":")[0]
-    return replace(settings, data_dir=scratch, bind="", workers_listen=f"{host}:0" if host else None)
+    return replace(settings, bind="", workers_listen=f"{host}:0" if host else None)
