@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from playwright.sync_api import expect
+from starlette.responses import PlainTextResponse
 
+from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.task import TaskState
+from quorate.cluster.web.web_server import WebServer
+from quorate.consensus import TlsFiles
+from quorate.consensus.transport.authority import make_authority, make_node_certificate
 from tests.integration.web.page_browser import HANDLERS, SIGHT_MS, chromium, confirm, guarded_page
-from tests.integration.web.web_node import TOKENS, WebNode, documented_location, nginx, trusting, web_node
+from tests.integration.web.web_node import DOCS, TOKENS, WebNode, documented_location, nginx, trusting, web_node
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
 
@@ -56,6 +62,23 @@ def test_live_updates_are_not_held_back_by_the_proxy(node: WebNode, tmp_path: Pa
         headers = {"Authorization": f"Bearer {TOKENS['read']}"}
         with http.stream("GET", f"{proxy}/quorate/live?parts=summary", headers=headers) as stream:
             assert next(stream.iter_lines()) == "event: summary"
+
+
+def test_the_proxy_reaches_a_node_that_has_the_shipped_settings(tmp_path: Path) -> None:
+    shipped = tomllib.loads((DOCS.parent / "examples/deploy/node.toml").read_text())
+    assert shipped["api_tls"]
+    certificates, (address,) = tmp_path / "certs", free_addresses(1)
+    make_authority(certificates)
+    make_node_certificate(certificates, shipped["listen"])
+    files = TlsFiles.of_node(certificates, shipped["listen"])
+    location = documented_location(f"https://{address}").replace(shipped["tls_dir"], str(certificates))
+    server = WebServer(address, PlainTextResponse("the page"), files, lambda: None)
+    server.start()
+    try:
+        with nginx(tmp_path, location) as proxy, trusting(tmp_path) as http:
+            assert http.get(f"{proxy}/quorate/").text == "the page"
+    finally:
+        server.stop()
 
 
 def test_without_tokens_a_visitor_through_the_proxy_is_not_a_local_user(tmp_path: Path) -> None:
