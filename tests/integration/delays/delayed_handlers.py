@@ -11,7 +11,7 @@ from quorate.executor import Context, handler
 
 @cache
 def _descriptor(file: str) -> int:
-    """Open the file once per worker. Opening it for each of 200,000 runs would take most of a test's CPU time."""
+    """Open the file once per worker. Opening it for each of 100,000 runs would take most of a test's CPU time."""
     return os.open(file, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
 
 

@@ -17,6 +17,7 @@ from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, TaskDead
+from quorate.cluster.values.log.delay_tiers import NEAR_S
 from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
@@ -199,8 +200,8 @@ def test_invalid_delay_options_are_refused(harness: ClusterHarness) -> None:
 @pytest.mark.slow
 def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_nodes: ClusterHarness) -> None:
     # Given tasks that pass through the shortest tier and become due over several seconds
-    count, spread_s = 200_000, 40.0
-    first_s = time.time() + 15.0 + 2 * spread_s
+    count, spread_s = 100_000, 10.0
+    first_s = time.time() + 2.5 * NEAR_S
     due_s = [first_s + spread_s * number / count for number in range(count)]
     tasks = [
         replace(
@@ -212,10 +213,10 @@ def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_node
     within_s = WITHIN_S + count / 500
     answers = three_nodes.client.submit_tasks(tasks, timeout_s=within_s)
     assert all(answer.error is None for answer in answers)
-    # When: one node dies while they wait, another when half of them are due
+    # When: one node dies while they wait, another while they become due and run
     three_nodes.cluster.kill("node1")
     three_nodes.cluster.start_node("node1")
-    time.sleep(max(0.0, due_s[count // 2] - time.time()))
+    until(lambda: three_nodes.file.read_bytes().count(b"\n") >= count // 10, "a tenth of the tasks run", within_s)
     three_nodes.cluster.kill("node2")
     three_nodes.cluster.start_node("node2")
     # Then

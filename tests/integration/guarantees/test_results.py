@@ -18,6 +18,7 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retentio
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.node.results import result_reader
 from quorate.cluster.node.results.result_index import Found, slack_s
 from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.rpc.quorate_pb2 import WaitRequest
@@ -208,14 +209,18 @@ class Reader:
         self.results.start()
 
 
-def test_a_reader_started_during_a_kafka_outage_recovers(broker: DevBroker, topic_prefix: str, tmp_path: Path) -> None:
+def test_a_reader_started_during_a_kafka_outage_recovers(
+    broker: DevBroker, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     topics = [results_topic(topic_prefix), dead_topic(topic_prefix)]
     ensure_topics(broker.bootstrap, topics)
     producer = TaskProducer(broker.bootstrap, acks="all", name="test")
     broker.kill()
+    # The reader's clock runs fast, so that any deadline for its start passes during the outage.
+    monkeypatch.setattr(result_reader, "time", SimpleNamespace(monotonic=lambda: 100 * time.monotonic()))
     reader = Reader(broker.bootstrap, topic_prefix, producer, tmp_path, first_unissued_key=0)
     try:
-        time.sleep(40.0)
+        assert not reader.results.has_read_all(result_reader.START_TIMEOUT_S)
         broker.restart()
         assert producer.produce_many([(topics[0], encode_key(7), b"r")], timeout_s=WITHIN_S) == [None]
         assert reader.results.has_read_all(WITHIN_S)
