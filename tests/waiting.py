@@ -1,7 +1,7 @@
 """Waits for state that sends no notification, such as a file, a process or another node's view of the cluster.
 
 A slow machine needs longer for the same work, so the time limits here apply to a lack of progress. So does pytest's
-timeout, which starts again whenever a wait makes progress or ends.
+timeout, which starts again whenever a wait makes progress or ends, up to a limit for the whole test.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ WITHIN_S = 60.0  # long enough for a busy machine, and shorter than pytest's tim
 FIRST_PAUSE_S, PAUSE_S_MAX = 0.002, 0.05
 PROGRESS_EVERY_S = 1.0
 TIMEOUTS_MAX = 10  # after so many times its timeout, a test is assumed to be in an endless loop
+TEST_S_MAX = 1500.0  # progress extends no test beyond this, so that CI has the time to report its failure
 
 
 class _Timeout(NamedTuple):
@@ -41,11 +42,12 @@ def record_timeout(seconds: float) -> None:
 
 def restart_timeout() -> None:
     """Give the current test its whole timeout again, because it has made progress."""
-    if _timeout is None or time.monotonic() - _timeout.started_s >= TIMEOUTS_MAX * _timeout.seconds:
+    if _timeout is None:
         return
+    left_s = _timeout.started_s + min(TIMEOUTS_MAX * _timeout.seconds, TEST_S_MAX) - time.monotonic()
     # A handler that runs in the test's own process can take over the timer.
-    if signal.getsignal(signal.SIGALRM) is _timeout.on_alarm and signal.getitimer(signal.ITIMER_REAL)[0]:
-        signal.setitimer(signal.ITIMER_REAL, _timeout.seconds)
+    if signal.getsignal(signal.SIGALRM) is _timeout.on_alarm and 0 < signal.getitimer(signal.ITIMER_REAL)[0] < left_s:
+        signal.setitimer(signal.ITIMER_REAL, min(_timeout.seconds, left_s))
 
 
 def until(

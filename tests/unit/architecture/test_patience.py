@@ -60,6 +60,13 @@ def test_endless_progress_does_not_postpone_the_timeout_forever(monkeypatch: pyt
     assert timeout_left_s() <= 100
 
 
+def test_progress_extends_even_a_long_timeout_only_to_the_limit_for_all_tests(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(waiting, "TEST_S_MAX", 500)
+    signal.setitimer(signal.ITIMER_REAL, 100)
+    until(lambda: True)
+    assert 100 < timeout_left_s() <= 500
+
+
 def test_shared_fixtures_are_created_again_after_a_failure(tmp_path: Path) -> None:
     (tmp_path / "test_queue.py").write_text(TESTS)
     variables = {"PYTHONPATH": str(Path(__file__).parents[3]), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
