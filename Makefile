@@ -15,11 +15,16 @@ SEEDS ?= 100
 WORLD ?= simulation
 JOBS ?= $(shell nproc)
 MINUTES ?= 2
+# Tests with real processes also wait, so three files keep two cores busy.
+CONCURRENT_FILES ?= 3
+# SLOW=1 adds the tests marked `slow`, and DURATIONS=1 updates tests/durations.json.
+UNLESS_SLOW = $(if $(SLOW),, and not slow)
+REPORT_DURATIONS = --durations=30 $(if $(DURATIONS),--record-durations)
 
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit unit-newest format bench lock clean
+.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations integration explore venv venv-newest unit-newest format bench lock clean
 
 $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
@@ -29,16 +34,21 @@ $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PIP) install --no-deps --no-build-isolation -e . || $(NO_NETWORK)
 	@touch $@
 
+venv: $(VENV)/.installed
+
+venv-newest:
+	@$(MAKE) --no-print-directory venv PYTHON=$(NEWEST) VENV=build/$(NEWEST)
+
 demo: $(VENV)/.installed
 	@echo "== demo: three nodes, a broker, the leader killed and started again"
 	@$(BIN)/quorate demo
 
-# The remaining tests use real processes and mostly wait, so three files run at a time. SLOW=1 adds those marked `slow`.
+# The stages run one after another, because a simulation would take the CPU from the elections of real clusters.
 test: $(VENV)/.installed
-	@$(MAKE) --no-print-directory -j 2 prepare lint docs
+	@$(MAKE) --no-print-directory -j 3 prepare lint docs
 	@$(MAKE) --no-print-directory unit
-	@echo "== integration, chaos and simulation tests"
-	@$(PYTEST) -n 3 --dist loadfile --no-loadscope-reorder -m "not unit$(if $(SLOW),, and not slow)" --durations=30 $(TESTS) $(NONE_IS_FINE)
+	@$(MAKE) --no-print-directory simulations
+	@$(MAKE) --no-print-directory integration
 
 prepare: $(VENV)/.installed
 	@$(BIN)/python -m tests.prepare $(if $(SLOW),--slow)
@@ -58,7 +68,22 @@ lint: $(VENV)/.installed
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"
-	@$(PYTEST) -n 3 --dist worksteal -m unit $(TESTS) $(NONE_IS_FINE)
+	@PYTHONHASHSEED=0 $(PYTEST) -n 3 --dist worksteal -m unit --durations=10 $(TESTS) $(NONE_IS_FINE)
+
+# Simulations only compute, so there is one process per core, and the tests are handed out one by one.
+simulations: $(VENV)/.installed
+	@echo "== simulations"
+	@PYTHONHASHSEED=0 $(PYTEST) -n $(JOBS) --dist load --maxschedchunk 1 \
+		-m "simulation$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+
+integration: $(VENV)/.installed
+	@echo "== integration and chaos tests"
+	@$(PYTEST) -n $(CONCURRENT_FILES) --dist loadfile --no-loadscope-reorder \
+		-m "not unit and not simulation$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+
+# Try new seeds of the simulations and new examples of the properties for MINUTES. ARGS='--only journal' selects by name.
+explore: $(VENV)/.installed
+	@$(BIN)/python -m tests.explore --minutes $(MINUTES) --jobs $(JOBS) $(ARGS)
 
 # Run the unit tests, without the property tests, on the newest supported Python, in an environment of its own.
 unit-newest:

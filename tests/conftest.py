@@ -18,25 +18,25 @@ from typing import Any, TypeVar
 
 import psutil
 import pytest
-from hypothesis import HealthCheck, settings
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
-from tests import cpu_shares, shared_broker, waiting
+from tests import cpu_shares, durations, hypothesis_profiles, shared_broker, waiting
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
 BROKER_ADDRESS = pytest.StashKey[str]()
 BROKER_FOLDER = pytest.StashKey[Path]()
 CPU_GROUPS = pytest.StashKey[Path]()
 HAS_FAILED = pytest.StashKey[bool]()
-LONG_TIMEOUT_S = 300  # files with shorter timeouts keep their order, so that a folder can share its fixtures
 
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
-UNTIMED = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow], "print_blob": True}
-settings.register_profile("dev", max_examples=50, **UNTIMED)
-settings.register_profile("ci", max_examples=200, derandomize=False, **UNTIMED)
-settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "ci" if REQUIRE_ALL else "dev"))
+hypothesis_profiles.load_profile("ci" if REQUIRE_ALL else "dev")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--record-durations", action="store_true", help="update tests/durations.json")
+    parser.addoption("--seed", type=int, help="run only the simulations that take `first_seed`, from this seed on")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -52,6 +52,8 @@ def pytest_configure(config: pytest.Config) -> None:
         config.stash[CPU_GROUPS] = stack.enter_context(groups)
         config.add_cleanup(stack.close)  # runs last, when the broker has exited
         config.add_cleanup(partial(shared_broker.remove, folder))
+        if config.getoption("--record-durations"):
+            config.pluginmanager.register(durations.Recorder(durations.RECORDED))
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -61,14 +63,16 @@ def pytest_configure_node(node: Any) -> None:
 
 
 @pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Run the files with the longest timeouts first, so that a parallel run does not end with one busy worker."""
-    longest_s: dict[Path, float] = {}
-    for item in items:
-        marker = item.get_closest_marker("timeout")
-        timeout_s = marker.args[0] if marker else 0
-        longest_s[item.path] = max(longest_s.get(item.path, 0), timeout_s if timeout_s >= LONG_TIMEOUT_S else 0)
-    items.sort(key=lambda item: -longest_s[item.path])
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    if config.getoption("--seed") is not None:
+        items[:] = [item for item in items if "first_seed" in item.fixturenames]
+    durations.sort_longest_first(items, durations.RECORDED)
+
+
+@pytest.fixture
+def first_seed(request: pytest.FixtureRequest) -> int:
+    """Return 0, or the new seed that `make explore` tries. Only the fixed seeds are known to reach every rare case."""
+    return request.config.getoption("--seed") or 0
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -15,7 +17,13 @@ from examples.documents.model import model_files
 from quorate.cluster.local.kafka_jars import BrokerError, kafka_jars
 from tests.contracts.runners.remote import go_worker, java_worker
 
+
+def attempt(step: Callable[[], object]) -> None:
+    with contextlib.suppress(BrokerError, OSError, pytest.skip.Exception):
+        step()
+
+
 if __name__ == "__main__":
-    for step in (kafka_jars, go_worker, java_worker, model_files) if "--slow" in sys.argv else (kafka_jars,):
-        with contextlib.suppress(BrokerError, OSError, pytest.skip.Exception):
-            step()
+    steps = (kafka_jars, go_worker, java_worker, model_files) if "--slow" in sys.argv else (kafka_jars,)
+    with ThreadPoolExecutor(len(steps)) as pool:  # the downloads overlap with the builds
+        list(pool.map(attempt, steps))

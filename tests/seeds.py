@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import sys
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -25,6 +26,12 @@ class SeedResult(Protocol):
 Result = TypeVar("Result", bound=SeedResult)
 
 
+def fix_hash_seed() -> None:
+    """Start this program again with a fixed hash seed, on which the order of sets, and so a run, depends."""
+    if os.environ.get("PYTHONHASHSEED") != "0":
+        os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], os.environ | {"PYTHONHASHSEED": "0"})
+
+
 def seed_options(module: str, description: str | None, mutants: Iterable[str]) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog=f"python -m {module}", description=description)
     parser.add_argument("--seed", type=int, help="one seed")
@@ -38,7 +45,10 @@ def seed_options(module: str, description: str | None, mutants: Iterable[str]) -
 
 
 def played(play: Callable[[int], Result], seeds: Sequence[int], jobs: int) -> Iterator[Result]:
-    """Run the seeds in new processes, so that mutants cannot affect this one. Yield the results in seed order."""
+    """Run the seeds in `jobs` processes, and yield the results in seed order."""
+    if jobs == 1:
+        yield from map(play, seeds)
+        return
     with get_context("spawn").Pool(jobs) as pool:
         yield from pool.imap(play, seeds, chunksize=4)
 

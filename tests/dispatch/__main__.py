@@ -7,7 +7,7 @@ from functools import partial
 
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import Result, play_seed
-from tests.seeds import played, report_results, seed_options
+from tests.seeds import fix_hash_seed, played, report_results, seed_options
 
 
 def main() -> int:
@@ -26,4 +26,5 @@ def report(result: Result) -> None:
 
 
 if __name__ == "__main__":
+    fix_hash_seed()
     sys.exit(main())

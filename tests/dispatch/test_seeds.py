@@ -72,24 +72,26 @@ def test_every_guarantee_survives_a_fault_before_every_step(fault: str) -> None:
 
 
 @pytest.mark.parametrize("draw", [scenario.contended, scenario.lending, scenario.lending_at_handover])
-def test_no_task_starts_twice_without_a_fault(draw: Callable[[int], scenario.Scenario]) -> None:
-    results = [play(draw(seed)) for seed in range(15)]
+def test_no_task_starts_twice_without_a_fault(draw: Callable[[int], scenario.Scenario], first_seed: int) -> None:
+    results = [play(draw(first_seed + seed)) for seed in range(15)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
 
 
 @pytest.mark.parametrize(("draw", "seeds"), [(scenario.ordered, 20), (scenario.abandoned, 4)])
 def test_tasks_with_one_order_key_run_one_at_a_time_in_order(
-    draw: Callable[[int], scenario.Scenario], seeds: int
+    draw: Callable[[int], scenario.Scenario], seeds: int, first_seed: int
 ) -> None:
-    results = [play(draw(seed)) for seed in range(seeds)]
+    results = [play(draw(first_seed + seed)) for seed in range(seeds)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
-    assert all(result.checks["predecessors"] for result in results)
+    assert first_seed or all(result.checks["predecessors"] for result in results)
 
 
-def test_a_run_with_the_latest_arguments_follows_every_debounced_submit() -> None:
-    results = [play(debouncing_scenarios.editing(seed)) for seed in range(12)]
+def test_a_run_with_the_latest_arguments_follows_every_debounced_submit(first_seed: int) -> None:
+    results = [play(debouncing_scenarios.editing(first_seed + seed)) for seed in range(12)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
-    assert all(any(result.checks[case] for result in results) for case in ("burst joined", "doomed burst"))
+    assert first_seed or all(
+        any(result.checks[case] for result in results) for case in ("burst joined", "doomed burst")
+    )
 
 
 @pytest.mark.parametrize("seed", range(4))
@@ -100,22 +102,28 @@ def test_a_run_with_the_latest_arguments_follows_every_debounced_submit() -> Non
         *(quotas.expensive_on_a_worker_node, quotas.expensive_for_its_tenant),
     ],
 )
-def test_a_limit_is_used_fully_and_starves_no_task(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
-    result = play(draw(seed))
+def test_a_limit_is_used_fully_and_starves_no_task(
+    draw: Callable[[int], scenario.Scenario], seed: int, first_seed: int
+) -> None:
+    result = play(draw(first_seed + seed))
     assert result.clean, result.why
 
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("draw", [clock_steps.stepping, clock_steps.restarted_behind])
-def test_a_wrong_clock_neither_refills_nor_blocks_a_rate(draw: Callable[[int], scenario.Scenario], seed: int) -> None:
-    result = play(draw(seed))
+def test_a_wrong_clock_neither_refills_nor_blocks_a_rate(
+    draw: Callable[[int], scenario.Scenario], seed: int, first_seed: int
+) -> None:
+    result = play(draw(first_seed + seed))
     assert result.clean, result.why
 
 
-def test_retrying_a_dead_part_and_its_dependents_completes_the_job() -> None:
-    results = [play(dependencies.fan_in(seed)) for seed in range(6)]
+def test_retrying_a_dead_part_and_its_dependents_completes_the_job(first_seed: int) -> None:
+    results = [play(dependencies.fan_in(first_seed + seed)) for seed in range(6)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
-    assert any(result.checks["dependency replaced"] and result.checks["hook started"] for result in results)
+    assert first_seed or any(
+        result.checks["dependency replaced"] and result.checks["hook started"] for result in results
+    )
 
 
 @pytest.mark.parametrize("failures", [1, 2])
@@ -124,8 +132,8 @@ def test_a_dead_task_has_one_hook_whenever_its_node_crashes(failures: int) -> No
     assert {step: result.why for step, result in enumerate(results) if not result.clean} == {}
 
 
-def test_a_paused_limit_holds_back_its_tasks_and_no_others() -> None:
-    results = [play(limit_pausing.throttled(seed)) for seed in range(6)]
+def test_a_paused_limit_holds_back_its_tasks_and_no_others(first_seed: int) -> None:
+    results = [play(limit_pausing.throttled(first_seed + seed)) for seed in range(6)]
     assert {result.seed: result.why for result in results if not result.clean} == {}
 
 
@@ -175,8 +183,8 @@ def test_a_handler_in_trouble_recovers_its_rate_and_delays_no_other(draw: Callab
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_a_task_that_kills_its_node_is_dead_lettered_from_behind_a_backlog(seed: int) -> None:
-    result = play(scenario.poison(seed))
+def test_a_task_that_kills_its_node_is_dead_lettered_from_behind_a_backlog(seed: int, first_seed: int) -> None:
+    result = play(scenario.poison(first_seed + seed))
     assert result.clean, result.why
 
 

@@ -10,7 +10,7 @@ from functools import partial
 
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.run import Result, play_seed
-from tests.seeds import played, report_results, seed_options
+from tests.seeds import fix_hash_seed, played, report_results, seed_options
 
 
 def main() -> int:
@@ -34,4 +34,5 @@ def print_result(result: Result) -> None:
 
 
 if __name__ == "__main__":
+    fix_hash_seed()
     sys.exit(main())

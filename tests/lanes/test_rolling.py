@@ -11,7 +11,7 @@ pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow
 
 
 @pytest.mark.parametrize("seed", range(len(SHAPES)))
-def test_versions_roll_over_in_any_workload(seed: int) -> None:
-    world = RollingWorld(draw_plan(seed))
+def test_versions_roll_over_in_any_workload(seed: int, first_seed: int) -> None:
+    world = RollingWorld(draw_plan(first_seed + seed))
     world.run()
     assert world.rolled > 0

@@ -1,4 +1,4 @@
-"""Runs the scheduler simulation with fixed seeds, with seeds derived from the commit, and with each mutant.
+"""Runs the scheduler simulation with fixed seeds, and with each mutant.
 
 Repeat a failure with `python -m tests.lanes --seed n --trace`.
 """
@@ -8,8 +8,6 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
-import zlib
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -20,8 +18,7 @@ from tests.lanes.run import play_seed
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
-FIXED_SEEDS = 68  # about six per workload shape; `make simulate WORLD=lanes` runs thousands
-FRESH_SEEDS = 22
+SEEDS = 90  # about eight per workload shape; `make explore` tries others
 
 # mutant -> seeds that detect it
 DETECTED_BY = {
@@ -50,30 +47,21 @@ DETECTED_BY = {
 
 
 def simulate(*arguments: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "tests.lanes", "--jobs", "2", *arguments]
+    command = [sys.executable, "-m", "tests.lanes", "--jobs", "1", *arguments]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-def fresh_start() -> int:
-    """Return a first seed derived from the commit, or from the date outside a Git repository."""
-    git = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=False)
-    name = git.stdout.strip() if git.returncode == 0 else datetime.now(UTC).date().isoformat()
-    return 10_000 + zlib.crc32(name.encode()) % 1_000_000
-
-
-@pytest.mark.parametrize(("start", "count"), [(0, FIXED_SEEDS), (fresh_start(), FRESH_SEEDS)])
-def test_no_workload_violates_an_invariant(start: int, count: int) -> None:
-    run = simulate("--start", str(start), "--seeds", str(count))
+def test_no_workload_violates_an_invariant() -> None:
+    run = simulate("--seeds", str(SEEDS))
     assert run.returncode == 0, run.stdout + run.stderr
-    assert f"{count} seeds" in run.stdout
-    if start == 0:  # only the fixed seeds are known to exercise every invariant
-        looked_at = dict(re.findall(r"(L\d+) (\d+)", run.stdout.split("checks:")[1]))
-        assert len(looked_at) == 14, f"a judge had nothing to judge: {looked_at}"
+    assert f"{SEEDS} seeds" in run.stdout
+    looked_at = dict(re.findall(r"(L\d+) (\d+)", run.stdout.split("checks:")[1]))
+    assert len(looked_at) == 14, f"an invariant was never checked: {looked_at}"
 
 
 @pytest.mark.parametrize("mutant", sorted(MUTANTS))
 def test_a_mutant_is_detected(mutant: str) -> None:
-    whys = [play_seed(seed, mutant=mutant).why for seed in DETECTED_BY[mutant]]
+    whys = (play_seed(seed, mutant=mutant).why for seed in DETECTED_BY[mutant])
     assert any(whys), f"{mutant}: no judge complains in seeds {DETECTED_BY[mutant]}"
 
 

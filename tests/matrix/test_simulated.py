@@ -20,14 +20,16 @@ SEEDS = range(4)
 
 @pytest.mark.parametrize("fault", Fault, ids=lambda fault: fault.value)
 @pytest.mark.parametrize("guarantee", Guarantee, ids=lambda guarantee: guarantee.value)
-def test_every_cell_comes_to_its_point_and_keeps_its_guarantee(guarantee: Guarantee, fault: Fault) -> None:
+def test_every_cell_comes_to_its_point_and_keeps_its_guarantee(
+    guarantee: Guarantee, fault: Fault, first_seed: int
+) -> None:
     found = [cell for cell in applicable() if cell.guarantee is guarantee and cell.fault is fault]
     assert found
     for cell in found:
-        played = [play(cell, seed) for seed in SEEDS]
+        played = [play(cell, seed) for seed in ([first_seed] if first_seed else SEEDS)]
         assert [(cell.name, each.seed, each.broken) for each in played if each.broken] == []
         endings = [each.ending for each in played if each.ending is not None]
-        assert endings, f"{cell.name} was never reached: name the reason in the table, or mend its site"
+        assert endings or first_seed, f"{cell.name} was never reached: name the reason in the table, or mend its site"
         assert [(cell.name, why) for each in endings if (why := why_not_allowed(cell, each))] == []
 
 

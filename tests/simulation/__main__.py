@@ -6,25 +6,18 @@ Examples: `--seed 7 --trace`, `--seeds 2000 --jobs 2`, `--seed 7 --shrink`, `--m
 from __future__ import annotations
 
 import argparse
-import os
 import sys
 
-if os.environ.get("PYTHONHASHSEED") != "0":  # set order depends on the hash seed, and runs must be repeatable
-    os.environ["PYTHONHASHSEED"] = "0"
-    os.execv(sys.executable, [sys.executable, "-m", "tests.simulation", *sys.argv[1:]])
-
-from tests.seeds import report_results, seed_options
+from tests.seeds import fix_hash_seed, report_results, seed_options
 from tests.simulation.directed import SCENARIOS
 from tests.simulation.mutants.registry import MUTANTS
 from tests.simulation.runs.faults import draw_plan
-from tests.simulation.runs.many import fresh_seeds, run_many
+from tests.simulation.runs.many import run_many
 from tests.simulation.runs.run import Result, run_plan, run_scenario, shrink
 
 
 def main() -> int:
     parser = seed_options("tests.simulation", __doc__, MUTANTS)
-    parser.add_argument("--fresh", type=int, default=0, help="number of extra seeds, derived from --of")
-    parser.add_argument("--of", default="", help="a commit, or any text")
     parser.add_argument("--shrink", action="store_true", help="leave out faults while the same invariant breaks")
     parser.add_argument("--case", choices=sorted(SCENARIOS), help="run a scripted scenario instead of a seed")
     options = parser.parse_args()
@@ -34,7 +27,7 @@ def main() -> int:
         return 0 if result.clean else 1
     if options.seed is not None:
         return run_one(options)
-    seeds = [*range(options.start, options.start + options.seeds), *fresh_seeds(options.of, options.fresh)]
+    seeds = range(options.start, options.start + options.seeds)
     results = run_many(seeds, mutant=options.mutant, jobs=options.jobs)
     return report_results(results, print_result, first=options.first)
 
@@ -67,4 +60,5 @@ def print_result(result: Result) -> None:
 
 
 if __name__ == "__main__":
+    fix_hash_seed()
     sys.exit(main())

@@ -1,4 +1,4 @@
-"""Runs the simulation with fixed seeds and with seeds derived from the commit, and checks that it is deterministic.
+"""Runs the simulation with fixed seeds, and checks that it is deterministic.
 
 Each run uses a subprocess with a fixed hash seed. Repeat a failure with `make simulate SEED=n`. Add `ARGS=--trace` to
 see every step, or `ARGS=--shrink` to minimize the faults.
@@ -9,7 +9,6 @@ from __future__ import annotations
 import re
 import subprocess
 import sys
-from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -17,8 +16,7 @@ import pytest
 pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
-FIXED_SEEDS = 8  # `make simulate` plays thousands
-FRESH_SEEDS = 15
+SEEDS, SEEDS_PER_TEST = 24, 6  # `make explore` tries others
 
 
 def simulate(*arguments: str) -> subprocess.CompletedProcess[str]:
@@ -26,16 +24,11 @@ def simulate(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
-def commit() -> str:
-    """Return the current commit ID, or today's date outside a Git repository."""
-    git = subprocess.run(["git", "rev-parse", "HEAD"], cwd=ROOT, capture_output=True, text=True, check=False)
-    return git.stdout.strip() if git.returncode == 0 else datetime.now(UTC).date().isoformat()
-
-
-def test_no_seed_violates_an_invariant() -> None:
-    run = simulate("--seeds", str(FIXED_SEEDS), "--fresh", str(FRESH_SEEDS), "--of", commit(), "--jobs", "2")
+@pytest.mark.parametrize("start", range(0, SEEDS, SEEDS_PER_TEST))
+def test_no_seed_violates_an_invariant(start: int) -> None:
+    run = simulate("--start", str(start), "--seeds", str(SEEDS_PER_TEST), "--jobs", "1")
     assert run.returncode == 0, run.stdout + run.stderr
-    assert f"{FIXED_SEEDS + FRESH_SEEDS} seeds" in run.stdout
+    assert f"{SEEDS_PER_TEST} seeds" in run.stdout
 
 
 def test_the_same_seed_is_the_same_run_in_another_process() -> None:

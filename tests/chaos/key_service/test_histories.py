@@ -1,13 +1,12 @@
 """Linearizability tests of real `KeyService` groups under kills, pauses and network partitions.
 
-All answers must be consistent with one ledger, no attempt may run twice, and the group must recover. `SEED=n` repeats a
+All answers must be consistent with one ledger, no attempt may run twice, and the group must recover. `SEED=n` tries another
 fault plan. Real processes are not deterministic, so the histories are kept in the test's directory.
 """
 
 from __future__ import annotations
 
 import os
-import random
 from collections import Counter
 from pathlib import Path
 
@@ -28,12 +27,7 @@ BACK_WITHIN_S = 20.0  # after the last fault: ten election timeouts (9 s), plus 
 FAULTS_SHOWN = 3
 
 
-def seed_of_this_run() -> int:
-    return int(os.environ.get("SEED") or random.SystemRandom().randrange(1 << 32))
-
-
-def storm(directory: Path, *, nodes: int, duration_s: float, pause_s_max: float, every_s: float) -> None:
-    seed = seed_of_this_run()
+def storm(directory: Path, *, seed: int, nodes: int, duration_s: float, pause_s_max: float, every_s: float) -> None:
     faults = plan(seed, nodes=nodes, duration_s=duration_s, every_s=every_s, pause_s_max=pause_s_max)
     with KeyGroup(directory, nodes, seed=seed) as group:
         driver = FaultDriver(nodes=group.nodes, addresses=group.addresses, proxy=group.proxy, leader=group.leader)
@@ -91,6 +85,11 @@ def summary(calls: list[RecordedCall]) -> str:
     return f"{len(calls)} calls, {unanswered} unanswered, {dict(kinds)}, claims {dict(claims)}, marks {dict(marks)}"
 
 
-@pytest.mark.parametrize("nodes", [3, 5])
-def test_nodes_answer_like_one_ledger_in_a_storm_with_pauses_beyond_every_lease(tmp_path: Path, nodes: int) -> None:
-    storm(tmp_path, nodes=nodes, duration_s=150.0, pause_s_max=60.0, every_s=2.0)
+# Each of these plans has every kind of fault at least twice, and a pause of more than 40 s.
+@pytest.mark.parametrize(("nodes", "seed"), [(3, 9), (5, 10)])
+def test_nodes_answer_like_one_ledger_in_a_storm_with_pauses_beyond_every_lease(
+    tmp_path: Path, nodes: int, seed: int
+) -> None:
+    storm(
+        tmp_path, seed=int(os.environ.get("SEED") or seed), nodes=nodes, duration_s=75.0, pause_s_max=60.0, every_s=2.0
+    )

@@ -89,7 +89,7 @@ def test_repeated_worker_kills_lose_no_task_and_charge_only_the_running_one(
 ) -> None:
     (tmp_path / "handlers_under_kill.py").write_text(HANDLERS)
     monkeypatch.syspath_prepend(str(tmp_path))
-    seed = int(os.environ.get("SEED", random.randrange(10**6)))
+    seed = int(os.environ.get("SEED") or 1)
     chance = random.Random(seed)
     stream = Stream("handlers_under_kill", tmp_path / "witness", busy_s)
     killed: set[int] = set()

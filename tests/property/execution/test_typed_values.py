@@ -27,7 +27,7 @@ from quorate.executor.values.encoding.time_zones import split_zones
 
 pytestmark = pytest.mark.unit
 
-EXAMPLES = settings(derandomize=True, suppress_health_check=list(HealthCheck))
+EXAMPLES = settings(suppress_health_check=list(HealthCheck))
 SECRET = "s3cr3t"
 _numbers = itertools.count()
 

@@ -12,8 +12,7 @@ from typing import Any
 from hypothesis import settings
 from hypothesis import strategies as st
 
-SEEDED = settings(derandomize=True, max_examples=100, deadline=None)
-DERANDOMIZED = settings(derandomize=True)  # the profile sets the number of examples
+PER_SAMPLE = settings(max_examples=100)
 WRONG_VALUES = (
     *(None, True, 0, -1, 1000, 2**32, 2**64 - 1, -(2**63), 0.5, math.inf, math.nan),
     *("", "x", "9" * 5000, b"", b"\xff", [], [None], [[]], [1, 2], {}, {"x": []}),

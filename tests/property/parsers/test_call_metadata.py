@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.django_tasks.records import TIME_MAX_MS, Call, Run, as_dict, from_dict
 from quorate.executor import PayloadError, decode_value, encode_value
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
+from tests.property.parsers.damage import spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -20,7 +20,6 @@ CELERY = CallMetadata(root_id="r", eta="2027-01-31T09:00+01:00", headers={"a": [
 DJANGO = Call(backend="default", queue_name="mail", priority=1, run_after_ms=2, enqueued_ms=3)
 
 
-@DERANDOMIZED
 @given(st.none() | TEXT, st.none() | st.booleans(), st.none() | st.integers(0, 2**56 - 1))
 def test_celery_metadata_round_trips(text: str | None, flag: bool | None, salt: int | None) -> None:
     headers = None if text is None else {text: [flag, salt]}
@@ -28,7 +27,6 @@ def test_celery_metadata_round_trips(text: str | None, flag: bool | None, salt: 
     assert CallMetadata.decode(metadata.encode("mail")) == metadata
 
 
-@DERANDOMIZED
 @given(TEXT, st.integers(-100, 100), st.integers(0, TIME_MAX_MS))
 def test_django_records_round_trip(text: str, number: int, time_ms: int) -> None:
     call = Call(backend="default", queue_name=text, priority=number, run_after_ms=time_ms, enqueued_ms=time_ms // 2)
@@ -44,7 +42,6 @@ def check_types(record: Call | Run) -> None:
         assert not name.endswith("_ms") or 0 <= value <= TIME_MAX_MS
 
 
-@DERANDOMIZED
 @given(spliced(CELERY.encode("mail")) | spliced(DJANGO.encode()))
 def test_damaged_metadata_is_at_worst_a_payload_error_for_celery_and_none_for_django(data: bytes) -> None:
     with suppress(PayloadError):

@@ -21,7 +21,7 @@ from quorate.cluster.celery.publishing.serialization import (
     load_result,
 )
 from quorate.executor import decode_arguments, decode_value, encode_arguments, encode_value
-from tests.property.parsers.damage import DERANDOMIZED, wrong_fields
+from tests.property.parsers.damage import wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -36,14 +36,12 @@ VALUES = st.recursive(
 )
 
 
-@DERANDOMIZED
 @given(VALUES, VALUES, st.integers(-3, 3), st.booleans())
 def test_a_call_round_trips(positional: object, named: object, retries: int, is_redelivered: bool) -> None:
     call = StoredCall([positional], {"named": named}, retries, is_redelivered)
     assert load_call(*decode_arguments(encode_arguments(*dump_call(call, is_json=True)))) == call
 
 
-@DERANDOMIZED
 @given(st.sampled_from(["SUCCESS", "IGNORED"]), VALUES)
 def test_a_result_round_trips(state: str, value: object) -> None:
     result = StoredResult(state, value)

@@ -25,7 +25,7 @@ from quorate.consensus.transport.handshake import (
     decode_handshake,
     encode_handshake,
 )
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
+from tests.property.parsers.damage import spliced, wrong_fields
 from tests.unit.consensus.storage.stored import new_disk
 
 pytestmark = pytest.mark.unit
@@ -69,7 +69,6 @@ SNAPSHOT_FILE = snapshot_file()
 MEMBERSHIP_COMMAND = membership_command(1, ["a:1"], ["a:1", "b:1"])
 
 
-@DERANDOMIZED
 @given(NAMES, st.integers(0, 65_535))
 def test_handshakes_membership_changes_and_file_bodies_round_trip(name: str, number: int) -> None:
     for message in handshakes(name, number):
@@ -87,7 +86,6 @@ def test_a_handshake_with_a_wrong_field_is_accepted_or_a_frame_error() -> None:
                     received(wrong)
 
 
-@DERANDOMIZED
 @given(spliced(MEMBERSHIP_COMMAND))
 def test_a_damaged_membership_change_raises_only_if_its_version_is_newer(command: bytes) -> None:
     with suppress(NewerEntry):
@@ -100,7 +98,6 @@ def test_a_wrong_field_of_a_membership_change_raises_only_if_its_version_is_newe
             decode_membership_change(MEMBERSHIP + msgpack.packb(wrong))
 
 
-@DERANDOMIZED
 @given(spliced(SNAPSHOT_FILE), spliced(encode_body([3, "a:1"])))
 def test_a_damaged_file_is_never_read_as_other_content(snapshot: bytes, body: bytes) -> None:
     assert decode_snapshot(SNAPSHOT_FILE, "snapshot", "c") == SNAPSHOT

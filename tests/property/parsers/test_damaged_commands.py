@@ -19,7 +19,7 @@ from quorate.cluster.node.schedules import schedules_table as schedules
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus.ledger.commands import Entry, NewerEntry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import HEAD, LedgerMachine
-from tests.property.parsers.damage import SEEDED, spliced, wrong_fields
+from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -118,7 +118,7 @@ def test_a_wrong_field_is_refused_without_a_change_or_leaves_a_readable_state(na
             assert ledger.tables() == before, command
 
 
-@SEEDED
+@PER_SAMPLE
 @given(spliced(Ledger("renew").entry(*COMMANDS.values())))
 def test_a_damaged_entry_leaves_a_readable_state(entry: bytes) -> None:
     ledger = Ledger("renew")

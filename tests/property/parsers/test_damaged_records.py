@@ -26,7 +26,7 @@ from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.owner_record import owner_of
 from quorate.executor.retries import MISFIT
-from tests.property.parsers.damage import SEEDED, spliced, wrong_fields
+from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -155,7 +155,7 @@ def test_a_wrong_field_gives_only_the_documented_error(name: str) -> None:
 def test_damaged_bytes_give_only_the_documented_error(name: str) -> None:
     fields, encode, parse, errors = FORMATS[name]
 
-    @SEEDED
+    @PER_SAMPLE
     @given(spliced(encode(fields)))
     def check(value: bytes) -> None:
         with suppress(*errors):
@@ -168,7 +168,7 @@ def test_deeply_nested_news_is_empty() -> None:
     assert decode_news(b"[" * 100_000) == NodeNews()
 
 
-@SEEDED
+@PER_SAMPLE
 @given(spliced(Frame(0, 5, b"message").encode()), st.integers(1, 20))
 def test_a_submit_frame_is_read_exactly_or_refused(stream: bytes, piece: int) -> None:
     reader, read = FrameReader(bytes_max=100), b""
@@ -179,7 +179,7 @@ def test_a_submit_frame_is_read_exactly_or_refused(stream: bytes, piece: int) ->
     assert stream.startswith(read)
 
 
-@SEEDED
+@PER_SAMPLE
 @given(
     st.just(OK) | st.integers(0, 255),
     st.integers(0, 1000),
@@ -191,7 +191,7 @@ def test_a_damaged_submit_response_is_at_worst_a_client_error(code: int, after_m
         assert code == OK
 
 
-@SEEDED
+@PER_SAMPLE
 @given(st.lists(st.integers(-1, 5) | st.sampled_from([COUNT_KEYS_MAX, KEY_MAX - 1, 2**64 - 1]), max_size=6))
 def test_runs_of_keys_are_ascending_and_bounded_or_refused(runs: list[int]) -> None:
     try:

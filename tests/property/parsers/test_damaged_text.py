@@ -20,7 +20,7 @@ from quorate.cluster.values.formats.checkpoint import parse_pointer
 from quorate.cluster.values.settings import read_settings
 from quorate.cluster.values.timing import read_moment
 from quorate.executor.handlers.http_service import parse_retry_after
-from tests.property.parsers.damage import SEEDED, spliced, wrong_fields, wrong_text
+from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields, wrong_text
 
 pytestmark = pytest.mark.unit
 
@@ -56,7 +56,7 @@ def test_mistyped_text_gives_only_the_documented_error(name: str) -> None:
 
     for text in wrong_text(valid):
         check(text)
-    SEEDED(given(spliced(valid))(check))()
+    PER_SAMPLE(given(spliced(valid))(check))()
 
 
 @pytest.mark.parametrize("name", FILES)
@@ -75,7 +75,7 @@ def test_a_damaged_file_is_a_settings_error(name: str, tmp_path: Path, monkeypat
 
     for text in wrong_text(valid):
         check(text.encode())
-    SEEDED(given(spliced(valid.encode()))(check))()
+    PER_SAMPLE(given(spliced(valid.encode()))(check))()
 
 
 def test_a_wrong_field_of_a_json_task_is_refused() -> None:

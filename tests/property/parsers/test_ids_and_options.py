@@ -23,7 +23,7 @@ from quorate.executor.errors import HandlerError
 from quorate.executor.handlers import guarantee
 from quorate.executor.handlers.declaration import parse_lane
 from quorate.executor.values.task import Lane
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_text
+from tests.property.parsers.damage import spliced, wrong_text
 
 pytestmark = pytest.mark.unit
 
@@ -47,7 +47,6 @@ PARSERS: list[tuple[str, Callable[[str], object], tuple[type[Exception], ...]]] 
 ]
 
 
-@DERANDOMIZED
 @given(st.integers(1, KEY_MAX), st.integers(0, 2**SALT_BITS - 1))
 def test_ids_and_arguments_round_trip(key: int, salt: int) -> None:
     assert parse_key(str(key)) == parse_key(uuid_of(key, salt)) == decode_key(encode_key(key)) == key
@@ -64,7 +63,6 @@ def test_every_option_value_round_trips() -> None:
         assert parse_guarantee(one.value) is guarantee.parse_guarantee("mail", one.value) is one
 
 
-@DERANDOMIZED
 @given(st.one_of([spliced(valid) for valid, _, _ in PARSERS]))
 def test_damaged_text_gives_only_the_documented_error(text: str) -> None:
     for _, parse, errors in PARSERS:

@@ -15,7 +15,6 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.executor.running.system.control_groups import ControlGroups
-from tests.property.parsers.damage import DERANDOMIZED
 
 pytestmark = pytest.mark.unit
 
@@ -40,7 +39,6 @@ def mount_line(mount_point: bytes, kind: bytes, source: bytes) -> bytes:
     return b"30 20 0:26 / %b rw shared:4 - %b %b rw\n" % (escaped(mount_point), kind, escaped(source))
 
 
-@DERANDOMIZED
 @given(name=NAMES, source=NAMES)
 @example(name=b"data", source=b"")
 @example(name=b"caf\xe9", source=b"tmpfs")

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from quorate.cluster.outbox.outbox_table import FORMAT, OutboxRow, order_key_of, row_values, task_of
 from quorate.cluster.values.task import NewTask
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
+from tests.property.parsers.damage import spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -43,7 +43,6 @@ def row_with(options: str) -> OutboxRow:
     )
 
 
-@DERANDOMIZED
 @given(st.text(max_size=9), st.binary(max_size=9), st.integers(0, 10**6))
 def test_the_options_of_a_task_round_trip(text: str, metadata: bytes, seconds: int) -> None:
     expiring = replace(TASK, tenant=text, unsure=(text,), metadata=metadata, priority="high", expires_s=float(seconds))
@@ -59,7 +58,6 @@ def check_options(options: str) -> None:
         assert task.order_key == order_key, "the relay uses the order key as a dict key"
 
 
-@DERANDOMIZED
 @given(spliced(json.dumps(OPTIONS)))
 @example("[" * 100_000)
 @example(json.dumps({"expires_ms": 10**400}))

@@ -19,7 +19,7 @@ from quorate.executor.handlers.parameters import describe_parameters, misfit, ta
 from quorate.executor.running.ipc.frames import PROTOCOL
 from quorate.executor.running.runners.messages import WorkerReady, parse_message
 from quorate.executor.values.task import Answer, CheckResult, Lane, Outcome, Sample, Status
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
+from tests.property.parsers.damage import spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -48,7 +48,6 @@ def hello(handler: Handler) -> Any:
 MESSAGES = [hello(Handler(name="mail", lane=Lane.IO_SHORT, timeout_s=5.0, parameters="to")), *reports(1, 0.5, "text")]
 
 
-@DERANDOMIZED
 @given(st.integers(1, 2**63 - 1), st.floats(0.001, 1e9), st.text(min_size=1, max_size=9))
 def test_a_valid_message_keeps_its_values(number: int, seconds: float, text: str) -> None:
     for message in reports(number, seconds, text):
@@ -64,7 +63,6 @@ def test_a_message_with_a_wrong_field_is_accepted_or_a_frame_error() -> None:
                 parse_message(wrong)
 
 
-@DERANDOMIZED
 @given(st.one_of([spliced(msgpack.packb(message)) for message in MESSAGES]))
 def test_a_damaged_message_is_accepted_or_a_frame_error(data: bytes) -> None:
     # Read only the first value, so that trailing bytes do not keep the message from reaching the parser.
@@ -99,7 +97,6 @@ def test_a_described_signature_accepts_the_same_calls_as_its_function() -> None:
     assert misfit(parameters, 1, []) is not None
 
 
-@DERANDOMIZED
 @given(spliced("to, /, subject=, *, copy, **more"))
 @example("to, **")
 @example("=")

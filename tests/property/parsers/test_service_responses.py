@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 
 from quorate.executor.handlers.http_service import _decode_body  # the public caller needs a server
-from tests.property.parsers.damage import DERANDOMIZED, spliced
+from tests.property.parsers.damage import spliced
 
 pytestmark = pytest.mark.unit
 
@@ -18,7 +18,6 @@ def test_a_body_is_decoded_by_its_content_type() -> None:
     assert _decode_body("image/png", body.encode()) == body.encode()
 
 
-@DERANDOMIZED
 @given(spliced(b'{"id": [1, "a"]}'))
 @example(b"[" * 100_000)
 def test_a_damaged_body_raises_no_error(body: bytes) -> None:

@@ -14,7 +14,7 @@ from quorate.cluster.cli.submitting.json_input import read_records
 from quorate.cluster.cli.submitting.task_file import TaskFile
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.executor.values.text.text_files import read_text_file
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields
+from tests.property.parsers.damage import spliced, wrong_fields
 
 pytestmark = pytest.mark.unit
 
@@ -28,7 +28,6 @@ def file(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return tmp_path_factory.mktemp("tasks") / "tasks.jsonl"
 
 
-@DERANDOMIZED
 @given(
     texts=st.lists(st.text(max_size=9), max_size=3), separator=st.sampled_from(["\n", "\r\n", None]), encoding=ENCODINGS
 )
@@ -40,7 +39,6 @@ def test_every_task_of_a_valid_file_is_read(file: Path, texts: list[str], separa
     assert TaskFile(file, default_handler="mail").count == len(records)
 
 
-@DERANDOMIZED
 @given(content=spliced(LINES.encode()) | spliced(LINES.encode("utf-16")) | spliced(LINES).map(str.encode))
 def test_a_damaged_file_is_read_or_refused(file: Path, content: bytes) -> None:
     file.write_bytes(content)

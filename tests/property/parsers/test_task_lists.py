@@ -14,7 +14,7 @@ from quorate.cluster.node.queues.unfinished_pages import STATES, PartitionRows, 
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import UnfinishedView
-from tests.property.parsers.damage import DERANDOMIZED, spliced, wrong_fields, wrong_text
+from tests.property.parsers.damage import spliced, wrong_fields, wrong_text
 
 pytestmark = pytest.mark.unit
 
@@ -27,7 +27,6 @@ REPLY = Reply(
 MESSAGES = [encode_message(1, QUERY), encode_message(1, REPLY)]
 
 
-@DERANDOMIZED
 @given(NUMBERS, st.sampled_from(STATES), TEXT, st.none() | st.binary(max_size=9), st.lists(NUMBERS, max_size=3))
 def test_a_query_and_its_reply_round_trip(
     number: int, state: str, text: str, arguments: bytes | None, keys: list[int]
@@ -51,7 +50,6 @@ def check_message(data: bytes) -> None:
         assert isinstance(message, Query | Reply)
 
 
-@DERANDOMIZED
 @given(st.one_of(*map(spliced, MESSAGES)))
 def test_a_damaged_message_is_decoded_or_dropped(data: bytes) -> None:
     check_message(data)
@@ -63,7 +61,6 @@ def test_a_message_with_a_wrong_field_is_decoded_or_dropped() -> None:
             check_message(MAGIC + msgpack.packb(wrong))
 
 
-@DERANDOMIZED
 @given(st.lists(NUMBERS, max_size=3))
 def test_the_cursor_of_a_page_has_the_next_offset_of_each_partition(stops: list[int]) -> None:
     offsets = dict(zip(["0", "io-short.high.3", "999"], stops, strict=False))
@@ -77,7 +74,6 @@ def check_cursor(cursor: str) -> None:
             assert Query.of(state, "", "", False, cursor, 1).cursor == cursor
 
 
-@DERANDOMIZED
 @given(spliced("0:5,io-short.high.3:70") | spliced("17:5"))
 @example("0:5," * 20_000 + "1:1")
 def test_a_damaged_cursor_is_accepted_or_refused(cursor: str) -> None:

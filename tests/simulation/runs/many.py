@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import multiprocessing
 from collections.abc import Iterator, Sequence
 
@@ -10,12 +9,6 @@ from tests.simulation.runs.faults import draw_plan
 from tests.simulation.runs.run import Result, run_plan
 
 RUNS_PER_PROCESS = 50
-
-
-def fresh_seeds(text: str, count: int) -> list[int]:
-    """Derive `count` seeds from a text, usually a commit ID, so that each commit tests new but repeatable seeds."""
-    digests = (hashlib.sha256(f"{text}/{number}".encode()).digest() for number in range(count))
-    return [int.from_bytes(digest[:5], "big") for digest in digests]
 
 
 def run_many(seeds: Sequence[int], *, mutant: str | None, jobs: int, isolated: bool = False) -> Iterator[Result]:

@@ -1,0 +1,28 @@
+"""Replays every seed with which a simulation has failed. `make explore` prints the line to add for a new one.
+
+A seed draws other faults once its generator changes, so a fix also needs a scripted scenario or a mutant.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+
+# The arguments of `python -m`, and the cause of the failure.
+FAILED_SEEDS = {
+    "tests.simulation --seed 371422411838": "the checker counted a commit in the wrong group of voters",
+    "tests.simulation --seed 864164968459": "the checker did not know that an operator can let a claim run again",
+    "tests.dispatch --seed 633": "a task was charged with node deaths that it cannot have caused",
+}
+
+
+@pytest.mark.parametrize("arguments", FAILED_SEEDS)
+def test_a_seed_that_once_failed_passes(arguments: str) -> None:
+    command = [sys.executable, "-m", *arguments.split()]
+    run = subprocess.run(command, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False)
+    assert run.returncode == 0, run.stdout + run.stderr
