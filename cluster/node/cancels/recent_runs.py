@@ -2,7 +2,7 @@
 
 The first run of an at-least-once task needs no claim, so a node with an outdated ledger can run a task that another
 node has already marked as cancelled. That happens around a network partition, when both nodes read the task's Kafka
-partition. The run may be over by the time the node learns of the cancellation, but the answer must still report the run.
+partition. The run may be over by the time the node learns of the cancellation, but the answer must still report it.
 """
 
 from __future__ import annotations
