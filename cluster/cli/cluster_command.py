@@ -11,6 +11,7 @@ from typing import Any
 from quorate.cluster.cli.derived_options import Command, with_parameters
 from quorate.cluster.cli.outcome import ApiOption, DirOption, client_for, reporting_errors
 from quorate.cluster.client.call_parts import KEYS_BLOCK
+from quorate.cluster.values.errors import Unavailable
 
 CLUSTER_PARAMETERS = (
     Parameter("api", Parameter.KEYWORD_ONLY, default=None, annotation=ApiOption),
@@ -34,7 +35,11 @@ def _add_client(keys_block: int, command: Command) -> Command:
     @wraps(command)
     def wrapper(*, api: str | None, directory: Path | None, **options: Any) -> None:
         with reporting_errors(), client_for(api, directory, keys_block=keys_block) as client:
-            command(client, **options)
+            try:
+                command(client, **options)
+            except Unavailable as error:  # a command that asks every node learns only that none has responded
+                causes = [cause for address, cause in client.failures.items() if address not in str(error)]
+                raise Unavailable("; ".join([str(error), *causes])) from None
 
     _client_parameter, *own_parameters = signature(command, eval_str=True).parameters.values()
     return with_parameters(wrapper, [*own_parameters, *CLUSTER_PARAMETERS])

@@ -406,7 +406,9 @@ class AsyncClient(ClientState):
                 try:
                     answer = None
                     if isinstance(step, Ask):
-                        answer = await self._transport.call(step.address, step.method, step.request, step.timeout_s)
+                        answer = await self._transport.call(
+                            step.address, step.method, step.request, step.timeout_s, step.fallback
+                        )
                     else:
                         await self._transport.pause(step.pause_s)
                 except QuorateError as error:

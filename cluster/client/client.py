@@ -55,8 +55,8 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         print(client.submit("add", 2, 3).result())
     ```
 
-    The client connects on first use and fails over between the given nodes. It can be created before a fork. As a
-    context manager it calls `close` on exit.
+    The client connects on first use, and fails over between the given nodes if one is down or silent. It can be
+    created before a fork. As a context manager it calls `close` on exit.
 
     Besides the errors that it lists, a method that contacts the cluster raises `Unavailable` if no node or no quorum is
     available before the deadline, and `Refused` if the token is missing or lacks the required role. Methods that return
@@ -394,7 +394,9 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
                 try:
                     answer = None
                     if isinstance(step, Ask):
-                        answer = self._transport.call(step.address, step.method, step.request, step.timeout_s)
+                        answer = self._transport.call(
+                            step.address, step.method, step.request, step.timeout_s, step.fallback
+                        )
                     else:
                         self._transport.pause(step.pause_s)
                 except QuorateError as error:

@@ -56,6 +56,11 @@ class ClientState(ABC):
         self._conversation.forget_keys()
         return before
 
+    @property
+    def failures(self) -> dict[str, str]:
+        """Why a node is unavailable, by address, for each node whose latest request from this client has failed."""
+        return dict(self._conversation.failures)
+
     def _or_default(self, timeout_s: float | None) -> float:
         return self._timeout_s if timeout_s is None else timeout_s
 

@@ -1,8 +1,8 @@
 """The client protocol, as generators that yield `Ask` and `Pause` steps and receive the responses.
 
 The blocking and asyncio clients drive the same steps, so the protocol is implemented once and tested without a clock.
-If a node is unavailable, the next one is tried. After each full round of the nodes, the steps pause with exponential
-backoff, until the caller's deadline.
+If a node is unavailable or silent (`rpc/liveness.py`), the next one is tried. After each full round of the nodes, the
+steps pause with exponential backoff, until the caller's deadline.
 
 The client reserves keys from the cluster in blocks, and *draws* one for each task before sending it. Repeating an
 unanswered submit therefore does not create a second task.
@@ -24,6 +24,7 @@ from quorate.cluster.client.call_parts import indexes_that_fit, key_parts
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
 from quorate.cluster.rpc.key_runs import encode_runs
+from quorate.cluster.rpc.liveness import CALL_PATIENCE_S, Fallback
 from quorate.cluster.values.errors import (
     Exhausted,
     NobodyThere,
@@ -65,6 +66,7 @@ class Ask:
     method: str
     request: Any
     timeout_s: float
+    fallback: Fallback | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,12 +81,16 @@ Steps = Generator[Ask | Pause, Any, Answer]  # returns an `Answer`
 
 
 class Conversation:
-    """One client's protocol state: the current node and the unused reserved keys. `clock` returns monotonic seconds."""
+    """One client's protocol state: the current node and the unused reserved keys. `clock` returns monotonic seconds.
+
+    `failures` has the error of each address whose latest request failed.
+    """
 
     def __init__(self, addresses: Sequence[str], *, keys_block: int, clock: Callable[[], float]) -> None:
-        self.addresses = tuple(addresses)
+        self.addresses = tuple(dict.fromkeys(addresses))
         self.last_asked = self.addresses[0]
-        self._current = 0  # the index of the address to ask next
+        self.failures: dict[str, str] = {}
+        self._current = self.addresses[0]  # the address to ask next
         self._has_had_response = False
         self._keys_block = keys_block
         self._reserved_at: float | None = None
@@ -133,7 +139,7 @@ class Conversation:
             batch = indexes_that_fit(tasks, pending)
             request = wire.tasks_to_message(select(tasks, batch), [keys[index] for index in batch])
             try:
-                response = yield from self.call("Submit", request, deadline)
+                address, response = yield from self._call("Submit", request, deadline)
             except Exhausted as error:
                 for index in batch:
                     answers[index] = Submitted(
@@ -162,7 +168,9 @@ class Conversation:
             if is_timeout_per_request and not repeat:
                 deadline = self.clock() + timeout_s
             if not repeat.isdisjoint(pending):  # some tasks are to be sent again
-                self.use_next_node()  # before the deadline check, so that the next call does not start at a slow node
+                # A node that is still writing them joins the next request to that write. Another would write them again.
+                if not any(task.is_writing for task in response.tasks):
+                    self.leave(address)  # before the deadline check, so that the next call does not start there
                 # A request in the last moment would only replace the node's explanation with a timeout.
                 if self.clock() + pause_s >= deadline - min(LAST_MOMENT_S, timeout_s / 3):
                     break
@@ -195,10 +203,10 @@ class Conversation:
             request = pb.WaitRequest(keys=part, timeout_s=min(left_s, WAIT_SLICE_S), with_result=with_result)
             # The call may outlive the deadline a little: the node's answer is more informative than a timeout.
             sent_at = self.clock()
-            response = yield from self.call("Wait", request, deadline + 1.0, attempt_s=WAIT_SLICE_S + 1.0)
+            address, response = yield from self._call("Wait", request, deadline + 1.0, WAIT_SLICE_S + 1.0)
             statuses += map(wire.status_from_message, response.tasks)
             if len(response.open_keys) == len(part):  # none of them has finished
-                self.use_next_node()  # this node may be cut off from the others, and not see tasks finish
+                self.leave(address)  # this node may be cut off from the others, and not see tasks finish
             unfinished = list(response.open_keys) + unfinished[len(part) :]
             if response.open_keys and self.clock() - sent_at < request.timeout_s / 2:  # the node is too busy to block
                 yield Pause(pause_s=min(BUSY_PAUSE_S, max(0.0, deadline - self.clock())))
@@ -249,11 +257,11 @@ class Conversation:
             pause_s = PAUSE_FIRST_S
             while part:
                 request = pb.CancelRequest(keys=part, is_forced=is_forced)
-                response = yield from self.call("Cancel", request, deadline)
+                address, response = yield from self._call("Cancel", request, deadline)
                 answers |= {one.key: wire.cancellation_from_message(one) for one in response.tasks}
                 part = [key for key in part if answers[key].state is CancelState.UNSURE]
                 if part:
-                    self.use_next_node()
+                    self.leave(address)
                 elif is_timeout_per_request:
                     deadline = self.clock() + timeout_s
                 if self.clock() + pause_s >= deadline:
@@ -273,7 +281,10 @@ class Conversation:
         grace_end = min(grace_end, self.clock() + RESULT_GRACE_S)
         gone_count = 0  # how many answers said that the result has expired
         while True:
-            statuses = statuses or (yield from self.status([key], True, max(grace_end - self.clock(), 0.5)))
+            # The request may use all of the caller's time, because it may first meet a node that has just died.
+            statuses = statuses or (
+                yield from self.status([key], True, max(max(deadline, grace_end) - self.clock(), 0.5))
+            )
             status = statuses.pop()
             if (error := error_instead_of_result(status)) is not None:
                 raise error
@@ -286,7 +297,7 @@ class Conversation:
                 )
             if self.clock() >= grace_end:
                 raise WaitTimeout(f"task {key} has finished, but no node can return its result yet: try again")
-            self.use_next_node()
+            self.leave(self.last_asked)
             yield Pause(pause_s=RESULT_PAUSE_S)
 
     def forget_keys(self) -> None:
@@ -322,42 +333,63 @@ class Conversation:
     def call(self, method: str, request: Any, deadline: float, *, attempt_s: float = ATTEMPT_S) -> Steps[Any]:
         """Return the first response from any node before `deadline`. Raises `Unavailable`, `Refused` or `Exhausted`.
 
-        If no node has ever responded and every connection is refused, the call fails after `STARTING_S`, because the
-        addresses are wrong or the cluster is not running.
+        If no node has ever responded and no address can be connected to, the call fails after `STARTING_S`, because the
+        addresses or credentials are wrong or the cluster is not running.
         """
+        _, response = yield from self._call(method, request, deadline, attempt_s)
+        return response
+
+    def _call(self, method: str, request: Any, deadline: float, attempt_s: float = ATTEMPT_S) -> Steps[tuple[str, Any]]:
+        """Like `call`, but also return the address that responded."""
         pause_s, started_at = PAUSE_FIRST_S, self.clock()
-        failures = refused_connections = 0
-        last_error: Unavailable | None = None
+        errors: dict[str, Unavailable] = {}  # by address
+        untried = set(self.addresses)  # in this round
         while True:
-            address = self.last_asked = self.addresses[self._current % len(self.addresses)]
+            address = self.last_asked = self._current
             left_s = max(deadline - self.clock(), 0.01)
             try:
-                answer = yield Ask(address=address, method=method, request=request, timeout_s=min(left_s, attempt_s))
+                response = yield from self.ask_node(address, method, request, min(left_s, attempt_s), CALL_PATIENCE_S)
                 self._has_had_response = True
-                return answer
+                return address, response
             except Unavailable as error:
-                refused_connections += isinstance(error, NobodyThere)
                 # A request that had little time, or that ended at the deadline, has probably failed only for that
                 # reason. An earlier error then says more.
-                if last_error is None or (left_s > LAST_MOMENT_S and self.clock() < deadline):
-                    last_error = error
-            self.use_next_node()
-            failures += 1
+                if not errors or (left_s > LAST_MOMENT_S and self.clock() < deadline):
+                    errors[address] = error
+            self.leave(address)
             is_unreachable = (
-                refused_connections == failures
-                and not self._has_had_response
+                not self._has_had_response
+                and all(isinstance(errors.get(each), NobodyThere) for each in self.addresses)
                 and self.clock() - started_at >= STARTING_S
             )
             if is_unreachable or self.clock() >= deadline:
+                causes = "; ".join(dict.fromkeys(map(str, errors.values())))
                 raise Unavailable(
-                    f"no node is available: check the addresses, or start the nodes; last error: {last_error}"
+                    f"no node is available: check the addresses, or start the nodes; last error: {causes}"
                 ) from None
-            if failures % len(self.addresses) == 0:  # every node has been tried once more
+            untried.discard(address)
+            if self._current not in untried:
                 yield Pause(pause_s=max(min(pause_s, deadline - self.clock()), 0.0))
-                pause_s = min(pause_s * 2, PAUSE_MAX_S)
+                pause_s, untried = min(pause_s * 2, PAUSE_MAX_S), set(self.addresses)
 
-    def use_next_node(self) -> None:
-        self._current = (self._current + 1) % len(self.addresses)
+    def ask_node(self, address: str, method: str, request: Any, timeout_s: float, patience_s: float) -> Steps[Any]:
+        """Send one request to one node. `patience_s` is as for `Fallback`."""
+        fallback = None if self.addresses == (address,) else Fallback(self.addresses, patience_s)
+        try:
+            response = yield Ask(
+                address=address, method=method, request=request, timeout_s=timeout_s, fallback=fallback
+            )
+        except Unavailable as error:
+            if address in self.addresses:
+                self.failures[address] = str(error)
+            raise
+        self.failures.pop(address, None)
+        return response
+
+    def leave(self, address: str) -> None:
+        """Use the node after `address`, unless a concurrent call has already left that address."""
+        if self._current == address:
+            self._current = self.addresses[(self.addresses.index(address) + 1) % len(self.addresses)]
 
 
 def _completed(answers: Sequence[Submitted | None], keys: Sequence[int], error: str, code: str) -> list[Submitted]:

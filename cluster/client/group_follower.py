@@ -186,7 +186,7 @@ class GroupFollower:
         if unfinished_count == self._unfinished_count:
             if self.now() - self._progress_at < WAIT_SLICE_S:
                 return
-            self._conversation.use_next_node()
+            self._conversation.leave(self._conversation.last_asked)
         self._unfinished_count, self._progress_at = unfinished_count, self.now()
 
     def _statuses(self, keys: Sequence[int], deadline: float) -> Steps[list[TaskStatus]]:

@@ -14,8 +14,9 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from quorate.cluster.client.call_parts import key_parts
-from quorate.cluster.client.conversation import ATTEMPT_S, Ask, Conversation, Steps
+from quorate.cluster.client.conversation import ATTEMPT_S, Conversation, Steps
 from quorate.cluster.client.submitting.new_tasks import Arguments, new_task
+from quorate.cluster.rpc.liveness import REPORT_PATIENCE_S
 from quorate.cluster.rpc.operator_calls import CALLS, OF_TENANT, request_of, value_of
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import Refused, Unavailable
@@ -67,7 +68,7 @@ class OperatorConversation(Conversation):
         refused: Refused | None = None
         for address in self.addresses:
             try:
-                response = yield Ask(address=address, method=name, request=request, timeout_s=REPORT_TIMEOUT_S)
+                response = yield from self._report(address, name, request)
             except Unavailable:
                 continue
             except Refused as error:
@@ -82,15 +83,18 @@ class OperatorConversation(Conversation):
         """Return the reports of all responding nodes, with their clocks adjusted to the time of the first response."""
         call, answers, first_s = CALLS["Machine"], list[MachineView](), None
         for address in self.addresses:
-            ask = Ask(
-                address=address, method="Machine", request=call.request(), timeout_s=call.attempt_s or REPORT_TIMEOUT_S
-            )
             with suppress(Unavailable):
-                view: MachineView = value_of(call, (yield ask))
+                view: MachineView = value_of(
+                    call, (yield from self._report(address, "Machine", call.request(), call.attempt_s))
+                )
                 received_s = self.clock()
                 first_s = received_s if first_s is None else first_s
                 answers.append(replace(view, now_ms=view.now_ms - round(1000 * (received_s - first_s))))
         return answers
+
+    def _report(self, address: str, name: str, request: Any, timeout_s: float | None = None) -> Steps[Any]:
+        """Ask a node for something that no other node knows."""
+        return self.ask_node(address, name, request, timeout_s or REPORT_TIMEOUT_S, REPORT_PATIENCE_S)
 
     def pause(self, subject: str, for_s: float | None, who: str, timeout_s: float) -> Steps[LimitsView]:
         """Pause a subject, and return the limits that are then in effect."""
@@ -135,7 +139,7 @@ class OperatorConversation(Conversation):
             call = CALLS["Explain"]
             request = request_of(call, {"key": key, "utc_offset_s": utc_offset_s})
             with suppress(Unavailable, Refused):  # its advertised address may be unreachable from here
-                response = yield Ask(address=view.ask, method="Explain", request=request, timeout_s=REPORT_TIMEOUT_S)
+                response = yield from self._report(view.ask, "Explain", request)
                 view = value_of(call, response)
         return view
 
@@ -143,7 +147,8 @@ class OperatorConversation(Conversation):
         """Return a task's output from any node that has it, or None. Raises `Unavailable` if no node responds."""
         answers: list[OutputView | None] = yield from self.ask_each("Output", key=key)
         if not answers:
-            raise Unavailable("no node is available: check the addresses, or try again later")
+            causes = "; ".join(self.failures.values())
+            raise Unavailable(f"no node is available: check the addresses, or try again later; last error: {causes}")
         return next(filter(None, answers), None)
 
     def resolve_doubts(

@@ -19,6 +19,7 @@ from quorate.cluster.client.submitting.submit_batcher import (
     SubmitBatcher,
 )
 from quorate.cluster.rpc.channel import AsyncChannels, Channels
+from quorate.cluster.rpc.liveness import Fallback
 from quorate.cluster.values.task import NewTask, Submitted
 
 if TYPE_CHECKING:
@@ -29,11 +30,11 @@ if TYPE_CHECKING:
 class Transport:
     """One client's I/O functions. For an `AsyncClient`, all except `clock` are awaited.
 
-    `call(address, method, request, timeout_s)` sends one request to one node, and returns the response or raises a
-    `QuorateError`. `submit` sends a single task, possibly batched with those of other callers.
+    `call(address, method, request, timeout_s, fallback)` sends one request to one node, and returns the response or
+    raises a `QuorateError`. `submit` sends a single task, possibly batched with those of other callers.
     """
 
-    call: Callable[[str, str, Any, float], Any]
+    call: Callable[[str, str, Any, float, Fallback | None], Any]
     submit: Callable[[NewTask], Any]
     pause: Callable[[float], Any]
     clock: Callable[[], float]

@@ -15,12 +15,53 @@ REFUSED_CODES = {
     grpc.StatusCode.UNAUTHENTICATED,
     grpc.StatusCode.PERMISSION_DENIED,
 }
-NO_CONNECTION = ("failed to connect", "connections to all backends")  # gRPC's own wording, as opposed to a node's
+# Phrases in gRPC's own error details, as opposed to a node's.
+NO_CONNECTION = ("failed to connect", "connections to all backends")
+NO_ADDRESS = ("DNS resolution failed", "errors resolving", "address lookup failed")
+# The causes of a failed connection that rule out TLS, each with its description.
+NETWORK_CAUSES = {
+    "connection refused": "does not accept connections",
+    "no route to host": "cannot be reached: no route to host",
+    "network is unreachable": "cannot be reached: the network is unreachable",
+    **dict.fromkeys(("timed out", "timeout", "endpoint closing"), "is silent: the connection timed out"),
+}
 
 
-def error_of(address: str, error: Any) -> QuorateError:
-    """Return the exception for a `grpc.RpcError`."""
-    return error_of_code(address, error.code(), error.details() or "no details", _retry_after_s(error))
+class TimedOut(Unavailable):
+    """A node has sent no response by the deadline, not even an error."""
+
+
+def timed_out(address: str) -> TimedOut:
+    return TimedOut(f"{address} did not answer in time")
+
+
+def error_of(address: str, error: Any, tls_problem: str | None = None) -> QuorateError:
+    """Return the exception for a `grpc.RpcError`. `tls_problem` is the cause that a repeated handshake has shown."""
+    details = error.details() or "no details"
+    if _says(error, NO_CONNECTION):
+        cause = tls_problem or details.rpartition("last error: ")[2]
+        return NobodyThere(f"{address} {_network_cause(error) or f'cannot be connected to: {cause}'}")
+    if _says(error, NO_ADDRESS):
+        return Unavailable(f"{address} cannot be reached: the DNS lookup of its name failed")
+    return error_of_code(address, error.code(), details, _retry_after_s(error))
+
+
+def is_connection_failure(error: Any) -> bool:
+    """Return whether a call failed because gRPC could not connect."""
+    return _says(error, NO_CONNECTION + NO_ADDRESS)
+
+
+def may_be_tls_failure(error: Any) -> bool:
+    """Return whether a handshake failed. gRPC reports most TLS problems only as a closed socket."""
+    return _says(error, NO_CONNECTION) and _network_cause(error) is None
+
+
+def _says(error: Any, phrases: tuple[str, ...]) -> bool:
+    return error.code() is grpc.StatusCode.UNAVAILABLE and any(phrase in (error.details() or "") for phrase in phrases)
+
+
+def _network_cause(error: Any) -> str | None:
+    return next((cause for phrase, cause in NETWORK_CAUSES.items() if phrase in error.details().lower()), None)
 
 
 def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after_s: float | None) -> QuorateError:
@@ -32,9 +73,7 @@ def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after
     if code in REFUSED_CODES:
         return Refused(details)
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
-        return Unavailable(f"{address} did not answer in time")
-    if code is grpc.StatusCode.UNAVAILABLE and any(phrase in details for phrase in NO_CONNECTION):
-        return NobodyThere(f"{address} does not accept connections")
+        return timed_out(address)
     return Unavailable(f"{address}: {details}")
 
 

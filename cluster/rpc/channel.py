@@ -1,7 +1,8 @@
-"""The client side of gRPC: one lazily opened channel per address, for threads and for asyncio.
+"""The client side of gRPC: calls to one node, for threads and for asyncio.
 
 `call` raises `Unavailable` (try another node), `Exhausted` (try later) or `Refused` (the request is invalid). A call
-that raised `Unavailable` may still have taken effect, so a submit must be repeated with the same keys.
+that raised `Unavailable` may still have taken effect, so a submit must be repeated with the same keys. With a
+`Fallback`, a call fails early if its node is silent (`liveness.py`).
 
 Submits use the node's *submit port* when possible, a cheaper TCP protocol for the same messages (`submit_links.py`).
 """
@@ -12,63 +13,29 @@ import asyncio
 import sys
 import threading
 import time
+from collections.abc import Coroutine
+from concurrent.futures import Future, wait
+from contextlib import suppress
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from weakref import WeakKeyDictionary
 
 import grpc
 import grpc.aio
 
-from quorate.cluster.rpc import quorate_pb2_grpc
-from quorate.cluster.rpc.caller_errors import error_of
+from quorate.cluster.rpc.caller_errors import TimedOut, error_of, may_be_tls_failure, timed_out
+from quorate.cluster.rpc.connections import PROBE, Connections, tls_problem
+from quorate.cluster.rpc.liveness import LONG_REQUEST_S, Fallback, Liveness
 from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
-from quorate.cluster.values.errors import Unavailable
-from quorate.executor.internal_api import CLIENT_OPTIONS
+from quorate.cluster.values.errors import QuorateError, Unavailable
 
 if TYPE_CHECKING:
     from quorate.executor.internal_api import Access
 
-OPTIONS = [
-    ("grpc.initial_reconnect_backoff_ms", 100),  # a restarted node is found again within a second
-    # Despite its name, this is the connect timeout. It is shorter than the timeout of one attempt of a call, so a
-    # failure to connect is reported as such, and not as an expired deadline.
-    ("grpc.min_reconnect_backoff_ms", 4000),
-    ("grpc.max_reconnect_backoff_ms", 1000),
-    *CLIENT_OPTIONS,
-]
+PROBE_S = 5.0  # longer than the connect timeout, so that a failure to connect is reported as such
+CHECK_EVERY_S = 0.05  # while waiting for a node that may be silent
 
-
-class _Credentials:
-    """A client's credentials. Renewed files are loaded when a node cannot be reached with the old ones."""
-
-    def __init__(self, access: Access | None) -> None:
-        self.headers = None if access is None else access.headers()
-        self._access = access
-        self._contents = () if access is None else access.contents()
-
-    def tls(self) -> grpc.ChannelCredentials | None:
-        """Return the TLS credentials, if any. Raises `Unavailable` if the files have become unusable."""
-        if self._access is None:
-            return None
-        from quorate.executor import ExecutorError  # imported late: most clients have no credentials
-
-        try:
-            return self._access.client()
-        except ExecutorError as error:
-            raise Unavailable(f"cannot use the API credentials: {error}") from None
-
-    def connect(self, api: Any, address: str) -> tuple[Any, Any]:
-        """Return a new channel and its stub. `api` is the module `grpc` or `grpc.aio`."""
-        if (tls := self.tls()) is None:
-            channel = api.insecure_channel(address, options=OPTIONS)
-        else:
-            channel = api.secure_channel(address, tls, options=OPTIONS)
-        return channel, quorate_pb2_grpc.QuorateStub(channel)  # type: ignore[no-untyped-call]
-
-    def is_renewed(self) -> bool:
-        """Return whether the files have changed since this method last read them."""
-        before, self._contents = self._contents, () if self._access is None else self._access.contents()
-        return before != self._contents
+Result = TypeVar("Result")
 
 
 class Channels:
@@ -76,42 +43,89 @@ class Channels:
 
     def __init__(self, access: Access | None = None) -> None:
         _enable_gevent()
-        self._credentials = _Credentials(access)
-        self._lock = threading.Lock()
-        self._open: dict[str, tuple[Any, Any]] = {}  # the channel and its stub, by address
+        self._access = access
+        self._headers = None if access is None else access.headers()
+        self._connections = Connections(grpc, access, lambda channel: channel.close())
         self._submits = SubmitLinks(access)
+        self._liveness = Liveness(self._start_probe)
+        self._lock = threading.Lock()  # guards `_liveness`
 
-    def call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
+    def call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None = None) -> Any:
         """Call the RPC `method` on the node at `address`. A submit tries the submit port first."""
-        if method != "Submit":
-            return self._call(address, method, request, timeout_s)
-        started_at = time.monotonic()
-        answer = self._submits.submit(address, request, timeout_s)
-        if answer is None:
-            answer = self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - started_at)))
-            self._submits.learn(address, answer)  # a gRPC response advertises the submit port
-        return answer
-
-    def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
-        with self._lock:
-            if address not in self._open:
-                self._open[address] = self._credentials.connect(grpc, address)
-            _, stub = self._open[address]
+        deadline = time.monotonic() + timeout_s
+        if fallback is not None:
+            self._await_answer(address, fallback, deadline)
         try:
-            return getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)
+            if method != "Submit":
+                return self._call(address, method, request, _left_s(deadline), fallback)
+            answer = self._submits.submit(address, request, _left_s(deadline))
+            if answer is None:
+                answer = self._call(address, method, request, _left_s(deadline), fallback)
+                self._submits.learn(address, answer)  # a gRPC response advertises the submit port
+            return answer
+        except Unavailable as error:
+            if isinstance(error, TimedOut):
+                self._connections.timed_out(address, timeout_s)
+            with self._lock:
+                self._liveness.forget(address)
+            raise
+
+    def _await_answer(self, address: str, fallback: Fallback, deadline: float) -> None:
+        """Return once the node has answered a probe. Raises `Unavailable`."""
+        with self._lock:
+            if self._liveness.has_answered(address):
+                return
+            probe = self._liveness.probe(address, time.monotonic())
+        while not probe.done():
+            with self._lock:
+                self._liveness.check(address, fallback, time.monotonic())
+            if not (left_s := _left_s(deadline)):
+                raise timed_out(address)
+            wait([probe], min(CHECK_EVERY_S, left_s))
+        if (error := probe.result()) is not None:
+            raise error
+
+    def _start_probe(self, address: str) -> Future[Unavailable | None]:
+        probe: Future[Unavailable | None] = Future()
+
+        def send() -> None:
+            failure = None
+            try:
+                self.call(address, PROBE, b"", PROBE_S)
+            except QuorateError as error:
+                failure = _unless_answered(error)
+            finally:
+                probe.set_result(failure)
+
+        threading.Thread(target=send, name="quorate-probe", daemon=True).start()
+        return probe
+
+    def _call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None) -> Any:
+        try:
+            with self._connections.method(address, method) as send:
+                if fallback is None or timeout_s <= LONG_REQUEST_S:
+                    return send(request, timeout=timeout_s, metadata=self._headers)
+                return self._watch(send.future(request, timeout=timeout_s, metadata=self._headers), address, fallback)
         except grpc.RpcError as error:
-            translated = error_of(address, error)
-            if isinstance(translated, Unavailable) and self._credentials.is_renewed():
-                self.close()  # the next call opens a channel with the new credentials
-            raise translated from None
+            cause = tls_problem(address, self._access) if may_be_tls_failure(error) else None
+            raise error_of(address, error, cause) from None
         except ValueError as error:  # the channel was closed by another thread
             raise Unavailable(f"{address}: {error}") from None
 
+    def _watch(self, pending: Any, address: str, fallback: Fallback) -> Any:
+        """Return the response to a long request, or cancel it if its node becomes silent."""
+        try:
+            while True:
+                with suppress(grpc.FutureTimeoutError):
+                    return pending.result(CHECK_EVERY_S)
+                with self._lock:
+                    self._liveness.check_pending(address, fallback, time.monotonic())
+        finally:
+            pending.cancel()
+
     def close(self) -> None:
-        with self._lock:
-            for channel, _ in self._open.values():
-                channel.close()
-            self._open.clear()
+        for channel in self._connections.take_all():
+            channel.close()
         self._submits.close()
 
 
@@ -119,39 +133,133 @@ class AsyncChannels:
     """The asyncio version of `Channels`. Each event loop has its own channels, which end with the loop."""
 
     def __init__(self, access: Access | None = None) -> None:
-        self._credentials = _Credentials(access)
-        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, tuple[Any, Any]]] = WeakKeyDictionary()
+        self._access = access
+        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, _LoopChannels] = WeakKeyDictionary()
         self._submits = AsyncSubmitLinks(access)
 
-    async def call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
-        if method != "Submit":
-            return await self._call(address, method, request, timeout_s)
-        started_at = time.monotonic()
-        answer = await self._submits.submit(address, request, timeout_s)
-        if answer is None:
-            answer = await self._call(address, method, request, max(0.0, timeout_s - (time.monotonic() - started_at)))
-            self._submits.learn(address, answer)
-        return answer
-
-    async def _call(self, address: str, method: str, request: Any, timeout_s: float) -> Any:
-        opened = self._by_loop.setdefault(asyncio.get_running_loop(), {})
-        if address not in opened:
-            opened[address] = self._credentials.connect(grpc.aio, address)
-        _, stub = opened[address]
-        try:
-            return await getattr(stub, method)(request, timeout=timeout_s, metadata=self._credentials.headers)
-        except grpc.RpcError as error:
-            translated = error_of(address, error)
-            if isinstance(translated, Unavailable) and self._credentials.is_renewed():
-                self._by_loop.clear()  # calls in progress finish on the old channels
-            raise translated from None
+    async def call(
+        self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None = None
+    ) -> Any:
+        loop = asyncio.get_running_loop()
+        if loop not in self._by_loop:
+            self._by_loop[loop] = _LoopChannels(self._access, self._submits)
+        return await self._by_loop[loop].call(address, method, request, timeout_s, fallback)
 
     async def close(self) -> None:
         """Close the channels of the running event loop."""
-        opened = self._by_loop.pop(asyncio.get_running_loop(), {})
+        channels = self._by_loop.pop(asyncio.get_running_loop(), None)
         await self._submits.close()
-        for channel, _ in opened.values():
+        if channels is not None:
+            await channels.close()
+
+
+class _LoopChannels:
+    """The calls of one event loop. The methods correspond to those of `Channels`."""
+
+    def __init__(self, access: Access | None, submits: AsyncSubmitLinks) -> None:
+        self._access = access
+        self._headers = None if access is None else access.headers()
+        self._connections = Connections(grpc.aio, access, self._close_later)
+        self._submits = submits
+        self._liveness = Liveness(self._start_probe)
+        self._probing: set[asyncio.Task[Unavailable | None]] = set()
+        self._closing: set[asyncio.Task[None]] = set()
+
+    async def call(
+        self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None = None
+    ) -> Any:
+        deadline = time.monotonic() + timeout_s
+        if fallback is not None:
+            await self._await_answer(address, fallback, deadline)
+        try:
+            if method != "Submit":
+                return await self._call(address, method, request, _left_s(deadline), fallback)
+            answer = await self._submits.submit(address, request, _left_s(deadline))
+            if answer is None:
+                answer = await self._call(address, method, request, _left_s(deadline), fallback)
+                self._submits.learn(address, answer)
+            return answer
+        except Unavailable as error:
+            if isinstance(error, TimedOut):
+                self._connections.timed_out(address, timeout_s)
+            self._liveness.forget(address)
+            raise
+
+    async def _await_answer(self, address: str, fallback: Fallback, deadline: float) -> None:
+        if self._liveness.has_answered(address):
+            return
+        probe = self._liveness.probe(address, time.monotonic())
+        while not probe.done():
+            self._liveness.check(address, fallback, time.monotonic())
+            if not (left_s := _left_s(deadline)):
+                raise timed_out(address)
+            await asyncio.wait([probe], timeout=min(CHECK_EVERY_S, left_s))
+        if (error := probe.result()) is not None:
+            raise error
+
+    def _start_probe(self, address: str) -> asyncio.Future[Unavailable | None]:
+        probe: asyncio.Future[Unavailable | None] = asyncio.get_running_loop().create_future()
+
+        async def send() -> Unavailable | None:
+            try:
+                await self.call(address, PROBE, b"", PROBE_S)
+            except QuorateError as error:
+                return _unless_answered(error)
+            return None
+
+        def ended(task: asyncio.Task[Unavailable | None]) -> None:
+            probe.set_result(Unavailable(f"{address}: the client was closed") if task.cancelled() else task.result())
+
+        _spawn(send(), "quorate-probe", self._probing).add_done_callback(ended)
+        return probe
+
+    async def _call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None) -> Any:
+        try:
+            with self._connections.method(address, method) as send:
+                pending = send(request, timeout=timeout_s, metadata=self._headers)
+                if fallback is None or timeout_s <= LONG_REQUEST_S:
+                    return await pending
+                return await self._watch(asyncio.ensure_future(pending), address, fallback)
+        except grpc.RpcError as error:
+            cause = await asyncio.to_thread(tls_problem, address, self._access) if may_be_tls_failure(error) else None
+            raise error_of(address, error, cause) from None
+
+    async def _watch(self, pending: asyncio.Future[Any], address: str, fallback: Fallback) -> Any:
+        try:
+            while True:
+                await asyncio.wait([pending], timeout=CHECK_EVERY_S)
+                if pending.done():
+                    return pending.result()
+                self._liveness.check_pending(address, fallback, time.monotonic())
+        finally:
+            pending.cancel()
+
+    def _close_later(self, channel: Any) -> None:
+        _spawn(channel.close(), "quorate-close", self._closing)
+
+    async def close(self) -> None:
+        for task in self._probing:
+            task.cancel()
+        await asyncio.gather(*self._probing, *self._closing, return_exceptions=True)
+        for channel in self._connections.take_all():
             await channel.close()
+
+
+def _spawn(work: Coroutine[Any, Any, Result], name: str, running: set[asyncio.Task[Result]]) -> asyncio.Task[Result]:
+    """Start a task, which is in `running` until it ends."""
+    task = asyncio.create_task(work, name=name)
+    running.add(task)
+    task.add_done_callback(running.discard)
+    return task
+
+
+def _left_s(deadline: float) -> float:
+    return max(0.0, deadline - time.monotonic())
+
+
+def _unless_answered(error: QuorateError) -> Unavailable | None:
+    """Return the error of a probe, or None for a refusal, which shows that the node is alive."""
+    return error if isinstance(error, Unavailable) else None
 
 
 def _enable_gevent() -> None:

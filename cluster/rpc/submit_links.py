@@ -26,7 +26,7 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
-from quorate.cluster.rpc.caller_errors import error_of_code
+from quorate.cluster.rpc.caller_errors import error_of_code, timed_out
 from quorate.cluster.rpc.submit_frames import IDLE_S, OK, Frame, FrameReader
 from quorate.cluster.values.errors import Unavailable
 
@@ -90,7 +90,7 @@ class _NodeLink:
             yield self.link
         except TimeoutError:
             self.drop()
-            raise Unavailable(f"{address} did not answer in time") from None
+            raise timed_out(address) from None
         except (OSError, ValueError):
             self.drop()
         except BaseException:  # including exceptions from signal handlers
@@ -135,7 +135,7 @@ class SubmitLinks:
 
     def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
-            link = _Link(_host(address), port.port, _tls(self._access))
+            link = _Link(_host(address), port.port, _tls(self._access), _verified_name(address, self._access))
             try:
                 link.handshake(port.proof, _token(self._access))
             except BaseException:
@@ -155,11 +155,11 @@ class SubmitLinks:
 class _Link:
     """One blocking connection. Its methods raise `OSError` or `ValueError`."""
 
-    def __init__(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, name: str) -> None:
         self._socket = socket.create_connection((host, port), CONNECT_S)
         self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if tls is not None:
-            self._socket = tls.wrap_socket(self._socket, server_hostname=host)
+            self._socket = tls.wrap_socket(self._socket, server_hostname=name)
         self._reader = FrameReader()
         self.close = finalize(self, self._socket.close)  # also runs if the client is never closed
 
@@ -212,9 +212,9 @@ class AsyncSubmitLinks:
     async def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
             async with asyncio.timeout(CONNECT_S):
-                host, tls = _host(address), _tls(self._access)
+                tls, name = _tls(self._access), _verified_name(address, self._access)
                 _, link = await asyncio.get_running_loop().create_connection(
-                    _AsyncLink, host, port.port, ssl=tls, server_hostname=host if tls else None
+                    _AsyncLink, _host(address), port.port, ssl=tls, server_hostname=name if tls else None
                 )
                 try:
                     await link.handshake(port.proof, _token(self._access))
@@ -304,6 +304,11 @@ def _check_token_accepted(frame: Frame) -> None:
 
 def _host(address: str) -> str:
     return address.rpartition(":")[0].strip("[]")
+
+
+def _verified_name(address: str, access: Access | None) -> str:
+    """Return the name that the node's certificate must have."""
+    return (None if access is None else access.server_name) or _host(address)
 
 
 def _tls(access: Access | None) -> ssl.SSLContext | None:

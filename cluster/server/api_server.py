@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
@@ -46,6 +47,7 @@ class ApiServer:
     ) -> None:
         self._address, self._guard = address, guard or Guard()
         self._threads = CallThreads(THREADS)
+        self._health_thread = ThreadPoolExecutor(1, "quorate-health")
         self._servicer = Servicer(api, await_majority)
         interceptors = self._guard.interceptors  # the token check comes first
         if when_finished is not None:
@@ -53,7 +55,7 @@ class ApiServer:
         # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
         self._server = grpc.server(self._threads, options=SERVER_OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
-        self._server.add_generic_rpc_handlers((health_service(is_ready),))
+        self._server.add_generic_rpc_handlers((health_service(is_ready, self._health_thread),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)
 
     def start(self) -> None:
@@ -80,4 +82,5 @@ class ApiServer:
         if self._submits is not None:
             self._submits.stop()
         self._server.stop(grace_s).wait(grace_s + 1.0)
+        self._health_thread.shutdown(wait=False, cancel_futures=True)
         self._threads.shutdown()

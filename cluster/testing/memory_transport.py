@@ -89,7 +89,7 @@ class MemoryTransports:
         the client's credentials, which an in-memory cluster ignores.
         """
 
-        def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
+        def call(address: str, method: str, request: Any, timeout_s: float, fallback: object) -> Any:
             drive(self._steps_before(method, request))
             answer, due = self._answer(method, request, timeout_s)
             drive(self.runs.run_submitted(due))
@@ -113,7 +113,7 @@ class MemoryTransports:
     def awaited(self, send: AsyncSendBatch, timeout_s: float, access: object) -> Transport:
         """Return the transport for an `AsyncClient`. The parameters are those of `blocking`."""
 
-        async def call(address: str, method: str, request: Any, timeout_s: float) -> Any:
+        async def call(address: str, method: str, request: Any, timeout_s: float, fallback: object) -> Any:
             await drive_awaited(self._steps_before(method, request))
             answer, due = self._answer(method, request, timeout_s)
             await drive_awaited(self.runs.run_submitted(due))

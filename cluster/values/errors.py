@@ -24,7 +24,7 @@ class Unavailable(QuorateError):
 
 
 class NobodyThere(Unavailable):
-    """No process is listening at a node's address. Check the address, or start the node."""
+    """No connection could be made to a node's address. The message names the cause, such as a TLS problem."""
 
 
 class Exhausted(QuorateError):

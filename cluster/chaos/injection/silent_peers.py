@@ -21,8 +21,9 @@ LARGE_RESULT_BYTES = 300_000
 # Its arguments are a node's address and a key. It awaits that result more often than the node has API threads.
 SUSPENDED_CLIENT = """
 import os, signal, sys, grpc
-from quorate.cluster.rpc import channel, quorate_pb2 as pb, quorate_pb2_grpc
-stub = quorate_pb2_grpc.QuorateStub(grpc.insecure_channel(sys.argv[1], options=channel.OPTIONS))
+from quorate.cluster.rpc import quorate_pb2 as pb, quorate_pb2_grpc
+from quorate.executor.internal_api import CLIENT_OPTIONS
+stub = quorate_pb2_grpc.QuorateStub(grpc.insecure_channel(sys.argv[1], options=CLIENT_OPTIONS))
 request = pb.WaitRequest(keys=[int(sys.argv[2])], timeout_s=30, with_result=True)
 calls = [stub.Wait.future(request, timeout=60) for _ in range(80)]
 stub.Wait(pb.WaitRequest(keys=request.keys))

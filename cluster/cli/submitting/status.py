@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 import typer
 
@@ -36,6 +36,7 @@ def status(client: Client, keys: OptionalKeysArgument = None, json_output: JsonO
 
 def _print_health(client: Client, json_output: bool) -> None:
     found = health(client.nodes())
+    found = replace(found, sentences=(*found.sentences, *client.failures.values()))
     print_either(json_output, asdict(found), "\n".join(found.sentences))
     if not found.is_well:
         raise typer.Exit(EXIT_FAILED)

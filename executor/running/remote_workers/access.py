@@ -35,12 +35,14 @@ class Access:
         certificate: PEM file with this side's certificate. A worker that uses a token does not need one.
         key: PEM file with the unencrypted private key of `certificate`.
         token: Shared secret that workers send to the node. See `read_token`.
+        server_name: The name that the node's certificate must have. The default is the host that is connected to.
     """
 
     ca: Path | None = None
     certificate: Path | None = None
     key: Path | None = None
     token: str | None = field(default=None, repr=False)
+    server_name: str | None = None
 
     def server(self) -> grpc.ServerCredentials | None:
         """Build the gRPC credentials for a node.
@@ -76,6 +78,10 @@ class Access:
             certificate_chain=None if self.certificate is None else _read(self.certificate),
         )
 
+    def options(self) -> tuple[tuple[str, str], ...]:
+        """Return the options that a gRPC channel needs in addition to the credentials."""
+        return () if self.server_name is None else (("grpc.ssl_target_name_override", self.server_name),)
+
     def contents(self) -> tuple[bytes, ...]:
         """Read the three files, so that a caller can detect a renewal.
 
@@ -90,11 +96,12 @@ class Access:
                 found.append(b"")
         return tuple(found)
 
-    def trouble_with(self, node: str) -> str | None:
+    def trouble_with(self, node: str, timeout_s: float = 5.0) -> str | None:
         """Diagnose a failed connection by attempting a TLS handshake with the node.
 
         Args:
             node: The node's `host:port`.
+            timeout_s: How long to wait for each step of the handshake, in seconds.
 
         Returns:
             A description of the TLS problem, or `None` if TLS is not the cause or the node is unreachable.
@@ -103,7 +110,9 @@ class Access:
             ExecutorError: A file is unreadable or invalid.
         """
         context = load_ssl_context(self.ca, self.certificate, self.key)
-        return diagnose_tls(node, context, has_certificate=self.certificate is not None)
+        return diagnose_tls(
+            node, context, timeout_s, server_name=self.server_name, has_certificate=self.certificate is not None
+        )
 
     def headers(self) -> tuple[tuple[str, str], ...]:
         """Return the gRPC metadata that carries the token, or an empty tuple if there is no token."""

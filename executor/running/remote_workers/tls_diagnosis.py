@@ -1,4 +1,4 @@
-"""Explains why a TLS connection between a worker and a node fails.
+"""Explains why a TLS connection to a node fails, for a remote worker or a client.
 
 gRPC aborts the process if a certificate lacks its key, so the files are validated here first. gRPC also reports a
 failed handshake only as a closed socket, so the handshake is repeated with the `ssl` module to find the reason.
@@ -9,11 +9,8 @@ from __future__ import annotations
 import socket
 import ssl
 from pathlib import Path
-from typing import Final
 
 from quorate.executor.errors import ExecutorError
-
-CONNECT_TIMEOUT_S: Final = 5.0
 
 
 def load_ssl_context(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
@@ -40,15 +37,17 @@ def load_ssl_context(ca: Path | None, certificate: Path | None, key: Path | None
     return context
 
 
-def diagnose_tls(node: str, context: ssl.SSLContext, *, has_certificate: bool) -> str | None:
+def diagnose_tls(
+    node: str, context: ssl.SSLContext, timeout_s: float, *, server_name: str | None, has_certificate: bool
+) -> str | None:
     """Describe the TLS problem with `node` (`host:port`). Return `None` if there is none or it is unreachable."""
     host, _, port = node.rpartition(":")
     host = host.strip("[]")
     is_plain = context.verify_mode is ssl.CERT_NONE  # the worker has no CA certificate, so it does not use TLS
     try:
-        with socket.create_connection((host, int(port)), CONNECT_TIMEOUT_S) as raw:
+        with socket.create_connection((host, int(port)), timeout_s) as raw:
             try:
-                connection = context.wrap_socket(raw, server_hostname=host)
+                connection = context.wrap_socket(raw, server_hostname=server_name or host)
             except ssl.SSLCertVerificationError as error:
                 return f"the node's certificate could not be verified: {error.verify_message}"
             except (ssl.SSLEOFError, ssl.SSLZeroReturnError):  # a proxy whose node is down
@@ -80,7 +79,6 @@ def _is_accepted(connection: ssl.SSLSocket) -> bool:
 def _rejection_reason(*, has_certificate: bool) -> str:
     if has_certificate:
         return (
-            "the node rejected the worker's certificate, which has expired or was issued by another certificate "
-            "authority"
+            "the node rejected the client certificate, which has expired or was issued by another certificate authority"
         )
     return "the node requires a client certificate; create one with `quorate certs worker`"

@@ -14,7 +14,7 @@ import uvloop
 from quorate import AsyncClient, Client
 from quorate.cluster.chaos.injection.proxy import Proxy, Rule
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.rpc import channel
+from quorate.cluster.rpc import connections
 from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.executor.rpc import RemoteWorker, remote_worker
@@ -30,9 +30,9 @@ IDLE_S = 6 * PING_EVERY_MS / 1000 / FASTER  # a server that does not permit ping
 FORKING_PROGRAM = """
 import os, sys, time
 from quorate import Client
-from quorate.cluster.rpc import channel
+from quorate.cluster.rpc import connections
 
-channel.OPTIONS = {options}
+connections.CLIENT_OPTIONS = {options}
 client = Client(sys.argv[1])
 client.status(1)
 if (child := os.fork()) == 0:
@@ -94,7 +94,7 @@ def nat(monkeypatch: pytest.MonkeyPatch) -> Iterator[Nat]:
 
 
 def test_clients_replace_a_dropped_connection(nat: Nat, monkeypatch: pytest.MonkeyPatch) -> None:
-    speed_up(monkeypatch, channel, "OPTIONS", INTERVALS + TIMEOUTS)
+    speed_up(monkeypatch, connections, "CLIENT_OPTIONS", INTERVALS + TIMEOUTS)
 
     async def ask_twice() -> TaskStatus:
         async with AsyncClient(nat.address) as client:
@@ -112,8 +112,8 @@ def test_clients_replace_a_dropped_connection(nat: Nat, monkeypatch: pytest.Monk
 def test_the_server_permits_the_pings_of_an_idle_client_and_a_forked_child_does_not_disturb_them(
     nat: Nat, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    speed_up(monkeypatch, channel, "OPTIONS", INTERVALS)
-    program = FORKING_PROGRAM.format(options=channel.OPTIONS, idle_s=IDLE_S)
+    speed_up(monkeypatch, connections, "CLIENT_OPTIONS", INTERVALS)
+    program = FORKING_PROGRAM.format(options=connections.CLIENT_OPTIONS, idle_s=IDLE_S)
     done = subprocess.run([sys.executable, "-c", program, nat.address], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     assert "too_many_pings" not in done.stderr

@@ -30,7 +30,7 @@ async def report(gate):
 WAITING_CLIENT = """
 import os, signal, sys, grpc
 from quorate.cluster.rpc import quorate_pb2 as pb, quorate_pb2_grpc
-from quorate.cluster.rpc.channel import OPTIONS
+from quorate.executor.internal_api import CLIENT_OPTIONS as OPTIONS
 stub = quorate_pb2_grpc.QuorateStub(grpc.insecure_channel(sys.argv[1], options=OPTIONS))
 request = pb.WaitRequest(keys=[int(sys.argv[2])], timeout_s=30, with_result=True)
 calls = [stub.Wait.future(request, timeout=60) for _ in range(int(sys.argv[3]))]

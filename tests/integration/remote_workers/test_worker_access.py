@@ -89,12 +89,7 @@ def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
     ("door", "whose", "trusts", "why"),
     [
         ("certificates", None, "", "requires a client certificate; create one with `quorate certs worker`"),
-        (
-            "certificates",
-            "foreign",
-            "",
-            "rejected the worker's certificate, which has expired or was issued by another",
-        ),
+        ("certificates", "foreign", "", "rejected the client certificate, which has expired or was issued by another"),
         ("certificates", "foreign", "foreign", "the node's certificate could not be verified: unable to get local"),
         ("certificates", None, None, "the node requires TLS; specify the cluster's ca.crt"),
         ("plain", "", "", "the node did not complete a TLS handshake"),
@@ -122,7 +117,7 @@ def test_a_worker_of_another_authority_ends_with_the_reason(certs: Path, ports: 
     access = shown(certs, "foreign", certs / "ca.crt")
     with (
         RemoteWorker(f"127.0.0.1:{ports['certificates']}", [HANDLERS], access=access, slots=1) as worker,
-        pytest.raises(ExecutorError, match=r"cannot join node .*: the node rejected the worker's certificate"),
+        pytest.raises(ExecutorError, match=r"cannot join node .*: the node rejected the client certificate"),
     ):
         worker.wait(WITHIN_S)
 

@@ -75,6 +75,7 @@ CORES = (
     "cluster/kafka/consuming/offset_window.py",
     "cluster/kafka/writing/partitioner.py",
     "cluster/rpc/key_runs.py",
+    "cluster/rpc/liveness.py",
     "cluster/rpc/mirror.py",
     "cluster/rpc/wire.py",
     "cluster/client/call_parts.py",

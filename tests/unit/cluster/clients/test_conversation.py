@@ -180,3 +180,39 @@ def test_a_submit_that_a_node_could_not_complete_in_time_keeps_its_reason() -> N
     with pytest.raises(StopIteration) as end:
         steps.send(wire.submitted_to_message([answer]))
     assert end.value.value == [answer]
+
+
+def test_a_new_client_tries_every_address_before_it_gives_up() -> None:
+    now = 0.0
+    steps = Conversation(["a:1", "b:1"], keys_block=1, clock=lambda: now).call("Members", None, 30.0)
+    next(steps)
+    now = 4.0
+    assert steps.throw(NobodyThere("a:1 is silent")).address == "b:1"
+
+
+def test_concurrent_calls_that_fail_on_one_node_do_not_return_to_it() -> None:
+    talk = Conversation(["a:1", "b:1", "c:1"], keys_block=1, clock=lambda: 0.0)
+    calls = [talk.call("Members", None, 30.0) for _ in range(3)]
+    assert {next(steps).address for steps in calls} == {"a:1"}
+    assert {steps.throw(Unavailable("a:1 did not answer in time")).address for steps in calls} == {"b:1"}
+
+
+def test_a_silent_node_does_not_hide_why_the_others_fail() -> None:
+    now = 0.0
+    talk = Conversation(["a:1", "b:1"], keys_block=1, clock=lambda: now)
+    steps = talk.call("Members", None, 5.0)
+    next(steps)
+    steps.throw(Unavailable("a:1: no quorum"))
+    steps.throw(Unavailable("b:1 is silent"))
+    steps.send(None)
+    now = 5.0
+    with pytest.raises(Unavailable, match="last error: a:1: no quorum; b:1 is silent"):
+        steps.throw(Unavailable("a:1 did not answer in time"))
+
+
+def test_a_submit_stays_with_a_node_that_is_still_writing_it() -> None:
+    talk = Conversation(["a:1", "b:1"], keys_block=1, clock=lambda: 0.0)
+    steps = talk.submit([NewTask(handler="add", arguments=b"", key=7)], 30.0)
+    next(steps)
+    steps.send(wire.submitted_to_message([Submitted(key=7, error="throttled", code="unavailable", is_writing=True)]))
+    assert steps.send(None).address == "a:1"
