@@ -20,12 +20,13 @@ def api_access(
 ) -> tuple[tuple[str, ...], Access | None]:
     """Return the addresses and credentials from the arguments or the environment. Raises `SettingsError`.
 
-        If neither gives an address and this process is a worker, the client uses the worker's own node, with the
+    If neither gives an address and this process is a worker, the client uses the worker's own node, with the
     credentials that the node has put into the environment.
     """
     addresses = addresses or os.environ.get("QUORATE_API", "")
     if not addresses and (own := LocalNodeAccess.read(os.environ)):
-        return parse_addresses(own.api), _access(token or own.token, ca or own.ca, certificate or own.certificate)
+        access = _access(token or own.token, ca or own.ca, certificate or own.certificate, own.server_name)
+        return parse_addresses(own.api), access
     parsed = parse_addresses(addresses or transports().address)  # only a test's transport has a default address
     return parsed, _access(
         token or os.environ.get("QUORATE_TOKEN", "").strip(),
@@ -34,7 +35,7 @@ def api_access(
     )
 
 
-def _access(token: str, ca: str | Path, certificate: str | Path) -> Access | None:
+def _access(token: str, ca: str | Path, certificate: str | Path, server_name: str = "") -> Access | None:
     """Return the validated credentials, or None if there are none. Raises `SettingsError`."""
     if not (token or ca or certificate):
         return None
@@ -46,6 +47,7 @@ def _access(token: str, ca: str | Path, certificate: str | Path) -> Access | Non
         certificate=Path(certificate) if certificate else None,
         key=Path(certificate).with_suffix(".key") if certificate else None,
         token=token or None,
+        server_name=server_name or None,
     )
     try:
         access.client()  # called only to validate the credentials

@@ -5,7 +5,7 @@ that they could not take. If the API requires tokens (`guard.callers`), the hand
 `submit`. That token works on this node only and is never stored.
 
 The node's TLS certificate is issued for `settings.listen`, its Raft address. `settings.api` is the API address that the
-node advertises, which may differ from the address that it binds.
+node advertises. Handlers connect to the address that it binds instead, so that they do not depend on DNS.
 """
 
 from __future__ import annotations
@@ -33,14 +33,18 @@ def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, LocalNo
         # The paths are absolute, because a handler may change the working directory.
         files = TlsFiles.of_node(settings.tls_dir.absolute(), settings.listen)
         # Handlers authenticate with the token if there is one, and otherwise with the node's certificate.
-        access = replace(access, ca=str(files.ca), certificate="" if access.token else str(files.certificate))
+        certificate = "" if access.token else str(files.certificate)
+        access = replace(access, ca=str(files.ca), certificate=certificate, server_name=_certified_name(settings))
     return guard, access
 
 
 def _address(settings: NodeSettings) -> str:
-    """Return the bound address, or with TLS the advertised one, because the certificate must match its host."""
-    host, _, port = (settings.api if settings.api_tls else settings.bound(settings.api)).rpartition(":")
-    # A client cannot connect to a wildcard address. With TLS, use the host that the certificate names.
-    if host in LOOPBACK_OF:
-        host = settings.listen.rpartition(":")[0] if settings.api_tls else LOOPBACK_OF[host]
-    return f"{host}:{port}"
+    """Return the bound address, with loopback in place of a wildcard."""
+    host, _, port = settings.bound(settings.api).rpartition(":")
+    return f"{LOOPBACK_OF.get(host, host)}:{port}"
+
+
+def _certified_name(settings: NodeSettings) -> str:
+    """Return the name by which other clients verify this node."""
+    host = settings.api.rpartition(":")[0]
+    return (settings.listen.rpartition(":")[0] if host in LOOPBACK_OF else host).strip("[]")

@@ -14,11 +14,15 @@ PREFIX = "QUORATE_OWN_"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocalNodeAccess:
-    """A node's API address, and the credentials for it as `Client` takes them. Those that are not needed are empty."""
+    """A node's API address, and the credentials for it as `Client` takes them. Those that are not needed are empty.
+
+    `server_name` is the name in the node's certificate.
+    """
 
     api: str
     ca: str = ""
     certificate: str = ""
+    server_name: str = ""
     token: str = field(default="", repr=False)
 
     def variables(self) -> dict[str, str]:

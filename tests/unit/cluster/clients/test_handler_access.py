@@ -24,17 +24,20 @@ def settings(**more: Any) -> NodeSettings:
 
 
 @pytest.mark.parametrize(
-    ("more", "address"),
+    ("more", "address", "name"),
     [
-        ({}, "n1:7001"),
-        ({"bind": "0.0.0.0"}, "127.0.0.1:7001"),
-        ({"bind": "7001=[::]:17001"}, "[::1]:17001"),
-        ({"bind": "0.0.0.0", **TLS}, "n1:7001"),
-        ({"api": "0.0.0.0:7001", **TLS}, "n1:7001"),
+        ({}, "n1:7001", ""),
+        ({"bind": "0.0.0.0"}, "127.0.0.1:7001", ""),
+        ({"bind": "7001=[::]:17001"}, "[::1]:17001", ""),
+        ({"bind": "0.0.0.0", "api": "n1.shop:7001", **TLS}, "127.0.0.1:7001", "n1.shop"),
+        ({"api": "0.0.0.0:7001", **TLS}, "127.0.0.1:7001", "n1"),
     ],
 )
-def test_the_address_is_one_that_the_node_can_be_reached_and_verified_at(more: dict[str, Any], address: str) -> None:
-    assert admit_handlers(settings(**more), Guard())[1].api == address
+def test_the_address_is_one_that_the_node_can_be_reached_and_verified_at(
+    more: dict[str, Any], address: str, name: str
+) -> None:
+    _, own = admit_handlers(settings(**more), Guard())
+    assert (own.api, own.server_name) == (address, name)
 
 
 def test_an_open_api_stays_open() -> None:
