@@ -28,6 +28,7 @@ from quorate.executor.engine.owner_commands import cleanup_s
 from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadError
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc import workers_pb2_grpc
+from quorate.executor.rpc.node_choice import first_to_respond
 from quorate.executor.rpc.worker_session import (
     AnnounceShutdown,
     HoldLease,
@@ -38,12 +39,15 @@ from quorate.executor.rpc.worker_session import (
 )
 from quorate.executor.running.remote_workers.access import Access
 from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS
+from quorate.executor.running.remote_workers.remote_session import SILENCE_S
 from quorate.executor.running.system import gauges
 from quorate.executor.running.system.loopback import is_loopback
 from quorate.executor.values.task import LogForm, Outcome, Progress
 
 RECONNECT_S = (0.1, 5.0)  # bounds of the exponential backoff, before jitter
 KILL_AFTER_S = 5.0  # for a task that ignores its interrupt
+# How long after its node's last message a worker with tasks tries only that node. Moving to another one stops the tasks.
+STAY_S = 8.0
 SLOTS_MIN = 4
 # Statuses with which the node rejects a worker permanently, so that reconnecting would not help.
 REFUSALS = {
@@ -68,7 +72,8 @@ class RemoteWorker:
     with the node for too long, it stops the tasks that need a lease. The `with` statement calls `start` and `stop`.
 
     Args:
-        node: The `host:port` of the node's `--workers-listen`.
+        node: The `host:port` of the node's `--workers-listen`. With several comma-separated addresses, the worker serves
+            the first node that responds, and moves to another if that node is lost.
         modules: Names of Python modules that declare handlers.
         name: Display name of the worker. Defaults to the host name and process ID.
         slots: Maximum number of concurrent tasks. Defaults to twice the number of cores, but at least 4.
@@ -81,8 +86,8 @@ class RemoteWorker:
         failure: Why the worker has stopped, if the node rejected it or it failed. Otherwise `None`.
 
     Raises:
-        ExecutorError: The files in `access` are unusable, the token would be sent unencrypted, or the operating system
-            is not Linux.
+        ExecutorError: `node` is empty, the files in `access` are unusable, the token would be sent unencrypted, or the
+            operating system is not Linux.
     """
 
     def __init__(
@@ -98,10 +103,12 @@ class RemoteWorker:
         worker_memory_mb: int | None = None,
     ) -> None:
         self.failure: str | None = None
-        self._node = node
+        self._nodes = [address.strip() for address in node.split(",") if address.strip()]  # the current node is first
+        if not self._nodes:
+            raise ExecutorError("the worker has no node: give the host:port of a node's --workers-listen")
         self._access = access or Access()
         self._credentials = self._access.client()
-        if self._access.token and self._credentials is None and not is_loopback(node) and not insecure:
+        if self._access.token and self._credentials is None and not all(map(is_loopback, self._nodes)) and not insecure:
             raise ExecutorError(
                 f"the token would be sent to {node} unencrypted; configure certificates for the node, and specify the "
                 "cluster's ca.crt"
@@ -119,7 +126,9 @@ class RemoteWorker:
         self._changed = threading.Condition()  # guards `_session` and `_stream`
         self._session = WorkerSession(name or f"{os.uname().nodename}-{os.getpid()}", slots)
         self._stream = 0  # the number of the current stream
+        self._silent_stream = 0  # the number of the last stream that was cancelled because its node was silent
         self._call: Any = None  # the gRPC call of the current stream
+        self._received_s = 0.0  # when the last message from a node arrived
         self._was_accepted = False  # the node has answered on at least one stream
         self._stopping = threading.Event()
         self._stopped = threading.Event()
@@ -220,12 +229,7 @@ class RemoteWorker:
             wait_s = wait_min_s
             while self.failure is None and not self._stopping.is_set():
                 started_s = time.monotonic()
-                channel = (
-                    grpc.insecure_channel(self._node, options=CLIENT_OPTIONS)
-                    if (credentials := self._reload_credentials()) is None
-                    else grpc.secure_channel(self._node, credentials, options=CLIENT_OPTIONS)
-                )
-                with channel:
+                with self._connect() as channel:
                     self._serve_stream(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
                 was_stable = time.monotonic() - started_s > wait_max_s
                 wait_s = wait_min_s if was_stable else min(wait_s * 2, wait_max_s)
@@ -238,6 +242,28 @@ class RemoteWorker:
         finally:
             self._stopped.set()
 
+    def _connect(self) -> grpc.Channel:
+        """Return a channel to the current node, or make another node the current one if that responds sooner."""
+        if len(self._nodes) > 1:
+            with self._changed:
+                has_tasks = self._session.has_tasks
+            head_start_s = self._received_s + STAY_S - time.monotonic() if has_tasks else 0.0
+            if found := first_to_respond(self._nodes, self._open_channel, head_start_s):
+                index, channel = found
+                if index:
+                    _log.warning("node %s does not respond; using %s", self._nodes[0], self._nodes[index])
+                self._rotate(index)
+                return channel
+        return self._open_channel(self._nodes[0])  # if no node responds, the stream's error says why
+
+    def _rotate(self, index: int) -> None:
+        self._nodes = self._nodes[index:] + self._nodes[:index]
+
+    def _open_channel(self, node: str) -> grpc.Channel:
+        if (credentials := self._reload_credentials()) is None:
+            return grpc.insecure_channel(node, options=CLIENT_OPTIONS)
+        return grpc.secure_channel(node, credentials, options=(*CLIENT_OPTIONS, *self._access.options()))
+
     def _reload_credentials(self) -> grpc.ChannelCredentials | None:
         """Reload the credentials. If the files are unusable, as during a renewal, keep the previous ones."""
         with contextlib.suppress(ExecutorError):
@@ -247,24 +273,29 @@ class RemoteWorker:
     def _serve_stream(self, stub: Any) -> None:
         """Open a stream and handle its messages until it ends."""
         with self._changed:
-            self._stream += 1
-            messages = self._messages(self._stream)
+            stream = self._stream = self._stream + 1
+            messages = self._messages(stream)
         self._call = stub.Work(messages, metadata=self._access.headers())
-        has_received = False
+        node, has_received = self._nodes[0], False
         try:
             for message in self._call:
                 has_received = self._was_accepted = True
+                self._received_s = time.monotonic()
                 self._receive(message)
         except grpc.RpcError as error:
             why, is_refused = error.details(), error.code() in REFUSALS
-            if not (has_received or is_refused) and (tls_problem := self._access.trouble_with(self._node)):
+            if self._silent_stream == stream:
+                why = f"it has been silent for {SILENCE_S:g} s"
+            if not (has_received or is_refused) and (tls_problem := self._access.trouble_with(node)):
                 # A TLS problem is permanent only if the worker has never been accepted. Otherwise it keeps retrying,
                 # because a proxy whose node is down closes the connection in the same way.
                 why, is_refused = tls_problem, not self._was_accepted
             if is_refused:
-                self.failure = f"cannot join node {self._node}: {why}"
+                self.failure = f"cannot join node {node}: {why}"
             elif not self._stopping.is_set():
-                _log.warning("node %s: %s; reconnecting", self._node, why)
+                _log.warning("node %s: %s; reconnecting", node, why)
+            if not has_received:
+                self._rotate(1)
         finally:
             with self._changed:
                 self._stream += 1  # ends this stream's writer
@@ -303,6 +334,7 @@ class RemoteWorker:
             if self._stream != stream:
                 return
             hello = self._session.connected(self._executor.handlers.values(), time.monotonic())
+        opened_s = time.monotonic()
         yield hello
         while True:
             with self._changed:
@@ -314,4 +346,8 @@ class RemoteWorker:
                 if self._stream != stream or self._session.is_over:
                     return
                 messages = self._session.messages(time.monotonic())
+                if time.monotonic() - max(opened_s, self._received_s) > SILENCE_S:  # it answers every heartbeat
+                    self._silent_stream = stream
+                    self._call.cancel()
+                    return
             yield from messages

@@ -210,6 +210,11 @@ class WorkerSession:
     # Tasks.
 
     @property
+    def has_tasks(self) -> bool:
+        """Whether a new session would stop a task or lose a result."""
+        return bool(self._unsent_results) or not self._results.is_empty
+
+    @property
     def unfinished_seqs(self) -> list[int]:
         return list(self._number_by_seq)
 

@@ -28,7 +28,12 @@ POLL_S = 0.2  # polling interval for a refusal by the node; signals are noticed 
 class WorkerSettings:
     """The options of `quorate worker`."""
 
-    node: str = field(metadata=about("HOST:PORT of the node to work for (its --workers-listen address)."))
+    node: str = field(
+        metadata=about(
+            "HOST:PORT of the node to work for (its --workers-listen address). With a comma-separated list, the worker "
+            "moves to another node if its own is lost."
+        )
+    )
     handlers: str = field(
         metadata=about(
             "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
