@@ -260,7 +260,7 @@ class Replica:
             raise RuntimeError(divergence)
 
     def _check_agreement(self, now: float) -> None:
-        """Compare the views of the group. As the leader, repair those of the peers with a change that changes nothing."""
+        """Compare the views of the group. As the leader, repair those of the peers by logging the voters."""
         self.raft.agreement.check(now)
         if not self._is_logging_voters and self.raft.agreement.must_log_voters():
             self._is_logging_voters = True

@@ -143,9 +143,11 @@ def test_non_voting_nodes_are_promoted_and_can_replace_a_lost_voter(nodes: Nodes
     for listen in (first, second, third, fourth):
         quorate("certs", "node", listen, "--dir", tls)
     nodes.start(first, "--peers", first)
-    for listen in (second, third, fourth):
+    for listen in (second, fourth):
         nodes.start(listen, "--join", "--peers", first)
+    nodes.start(third, "--peers", first)  # the operator forgets --join
     nodes.await_ready(first, second, third, fourth)
+    assert f"joined_as_non_voter node={third}" in (nodes.folder / f"{third.replace(':', '-')}.log").read_text()
     api = ",".join(nodes.apis.values())
     # When
     assert quorate("member", "promote", second, third, "--api", api)["group"] == sorted([first, second, third])
