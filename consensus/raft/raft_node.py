@@ -119,7 +119,8 @@ class RaftNode:
         the log. A leader before version 0.6 sends the members only in a membership change or a snapshot.
         """
         library = self.library
-        may_be_unknown = self._name not in library.members or self.log.is_empty()  # the leader may not dial this node
+        # Until it has caught up, a node may wrongly count itself as a voter, and so wait in vain to be dialed.
+        may_be_unknown = self._name not in library.members or self.log.must_catch_up
         if may_be_unknown and (library.leader() is None or not library.members):
             self._peers.invite(nodes, now)
 

@@ -91,6 +91,11 @@ class Scenario:
             self.cluster.network.reconnect(one.name, other.name)
             self.cluster.network.reconnect(other.name, one.name)
 
+    def change_group(self, *nodes: SimNode) -> None:
+        """Make these nodes the members, by one change that the first of them proposes."""
+        change = operations.change_group(self.cluster.group(), [node.name for node in nodes])
+        self.committed([self.cluster.workload.call(nodes[0], "change group", change, CALL_S)])
+
     def campaign(self, node: SimNode) -> None:
         """Make the node the leader, as in a leadership transfer."""
         self.until(lambda: self._try_campaign(node), within_s=10.0, step_s=0.1)
@@ -426,23 +431,23 @@ def b10b_a_part_of_the_log_does_not_end_the_catch_up(scenario: Scenario) -> None
     """B10b: like B10, but the wiped node receives the start of a long log before the leader loses power."""
     leader = scenario.leader()
     lagging, wiped = scenario.others(leader)
-    _commit_a_long_log(scenario, leader)
+    commit_a_long_log(scenario, leader)
     scenario.cut(lagging, [leader, wiped])
     scenario.committed(scenario.one_by_one(leader, 20))
     wiped.wipe()
     scenario.reconnect(lagging, [wiped])
-    _copy_the_start_of_the_log(scenario, leader, wiped)
+    copy_the_start_of_the_log(scenario, leader, wiped)
     leader.crash(power=True)
     scenario.advance(6.0)
 
 
-def _commit_a_long_log(scenario: Scenario, leader: SimNode) -> None:
+def commit_a_long_log(scenario: Scenario, leader: SimNode) -> None:
     """Commit more entries than fit in one append."""
     fill_the_log(leader, BATCH_ENTRIES_MAX + 50)
     scenario.committed(scenario.notes(leader, 1))
 
 
-def _copy_the_start_of_the_log(scenario: Scenario, leader: SimNode, empty: SimNode) -> None:
+def copy_the_start_of_the_log(scenario: Scenario, leader: SimNode, empty: SimNode) -> None:
     """Start a node with an empty disk, let it receive only the first append that has entries, and cut it off."""
     send = leader.links.send
 
@@ -480,23 +485,16 @@ def _start_stray(scenario: Scenario, peers: tuple[str, ...]) -> SimNode:
 
 def g1b_a_former_sole_voter_does_not_lead_from_its_past(scenario: Scenario) -> None:
     """G1b: a group shrinks to one node and grows again. That node is wiped, and copies only the start of the log."""
-    cluster = scenario.cluster
     sole = scenario.leader()
     first, second = scenario.others(sole)
-
-    def change(*nodes: SimNode) -> None:
-        group = tuple(sorted(node.name for node in nodes))
-        cluster.workload.change_group(lambda _: group)
-        scenario.until(lambda: sole.replica.ledger.members.voters == group, within_s=10.0)
-
-    change(sole, first)
-    change(sole)
-    _commit_a_long_log(scenario, sole)
-    change(sole, first)
-    change(sole, first, second)
+    scenario.change_group(sole, first)
+    scenario.change_group(sole)
+    commit_a_long_log(scenario, sole)
+    scenario.change_group(sole, first)
+    scenario.change_group(sole, first, second)
     scenario.campaign(first)
     sole.wipe()
-    _copy_the_start_of_the_log(scenario, first, sole)
+    copy_the_start_of_the_log(scenario, first, sole)
     scenario.advance(3.0)
 
 

@@ -11,8 +11,16 @@ import pysyncobj.syncobj
 import pytest
 
 from quorate.consensus.operations import barrier
+from quorate.consensus.raft.peers import INVITED_S
 from tests.simulation.checkers.calls import CallOutcome
-from tests.simulation.directed import Scenario, behind_the_log, fill_the_log, plan_of
+from tests.simulation.directed import (
+    Scenario,
+    behind_the_log,
+    commit_a_long_log,
+    copy_the_start_of_the_log,
+    fill_the_log,
+    plan_of,
+)
 from tests.simulation.machines.node import SimNode
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import Fault, Kind, draw_plan
@@ -144,6 +152,26 @@ def test_a_joining_node_that_knows_only_a_follower_finds_the_leader() -> None:
     # Then it has the ledger, though nobody made it a member
     scenario.until(lambda: joiner.replica.raft.library.last_applied >= 4, within_s=5.0)
     assert joiner.name not in cluster.group()
+
+
+def test_a_former_voter_that_copies_the_log_finds_a_leader_that_was_no_voter_in_its_time() -> None:
+    # Given a long stretch of the log in which the node is a voter and the present leader is not
+    scenario = Scenario(Cluster(plan_of("A7")))
+    contact = scenario.leader()
+    former, leader = scenario.others(contact)
+    scenario.change_group(contact, former)
+    commit_a_long_log(scenario, contact)
+    scenario.change_group(contact, former, leader)
+    scenario.change_group(contact, leader)
+    former.wipe()
+    scenario.advance(INVITED_S + 1.0)  # no node dials it any more
+    scenario.campaign(leader)
+    # When it joins again with an empty disk, and loses its link within that stretch
+    former.peers, former.joining = (contact.name,), True
+    copy_the_start_of_the_log(scenario, leader, former)
+    scenario.reconnect(leader, [former])
+    # Then
+    scenario.committed(scenario.notes(former, 1))
 
 
 def test_a_non_voting_node_reports_no_leader_while_it_hears_none() -> None:
