@@ -118,7 +118,7 @@ class Node(NodeApi):
         access, topics = self._settings.kafka_access, keyed_topics(self._settings.prefix)
         voters = {*self._settings.peers, *(() if self._settings.join else [self._settings.listen])}
         for tries_left in reversed(range(KAFKA_TRIES)):
-            await_kafka(access)
+            await_kafka(access, topics[0])
             try:
                 ensure_topics(access, topics, nodes=len(voters))
                 require_rights(access, topics, all_groups(self._settings.prefix))

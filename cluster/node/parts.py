@@ -84,7 +84,7 @@ from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics
-from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic
+from quorate.cluster.values.log.topics import all_topics, dead_topic, keyed_topics, owner_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import Failed
 from quorate.consensus import ConsensusError, KeyService, SyncMode, TlsFiles
@@ -217,7 +217,7 @@ class Parts:
 
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
         # all replicas must acknowledge. `name` labels a producer's thread.
-        new_producer = partial(TaskProducer, kafka, problems=watch.problems)
+        new_producer = partial(TaskProducer, kafka, problems=watch.problems, topics=keyed_topics(prefix))
         prompt = new_producer(acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
         bulk = new_producer(acks=settings.acks, name="tasks", partition_counts_from=prompt)
         durable = new_producer(acks="all", name="results", linger_ms=PROMPT_LINGER_MS)

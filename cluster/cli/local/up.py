@@ -21,6 +21,7 @@ from quorate.cluster.local.source_watch import SourceWatch
 from quorate.cluster.node.monitoring.health import ledger_loss
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.errors import QuorateError, Unavailable
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.executor import Guarantee
 
 KAFKA_TIMEOUT_S = 8.0
@@ -81,7 +82,8 @@ def up(
             from quorate.cluster.kafka.access.access_check import connect
 
             access = kafka_access(kafka or "", kafka_config, properties_of_environment(os.environ))
-            connect(access, KAFKA_TIMEOUT_S)  # fail early, because nodes would keep waiting for Kafka
+            # Fail early, because nodes would keep waiting for Kafka.
+            connect(access, KAFKA_TIMEOUT_S, [tasks_topic(prefix)])
             kafka = access.addresses
         cluster = LocalCluster(
             directory,

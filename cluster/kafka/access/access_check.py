@@ -25,9 +25,11 @@ from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.property_errors import advice_on_quotes, explain_invalid
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics
+from quorate.cluster.values.log.topics import tasks_topic
 
 # The timeout of a round. It starts short, because error events can be read only between rounds. It then doubles, so
 # that a slow broker has time to answer.
@@ -38,6 +40,7 @@ START_WITHIN_S = 60.0  # how much longer it waits, because the brokers may be st
 # starts anyway, and a missing ACL is noticed at the first commit.
 RIGHTS_WITHIN_S = 3.0
 RETRY_S = 0.2
+DEFAULT_TOPIC = tasks_topic("quorate")  # a metadata request without a topic would list all topics
 LOG_INTERVAL_S = 60.0
 # The text of an error event: an optional broker address, the reason, and an optional note on the connection's state.
 EVENT = re.compile(
@@ -109,8 +112,8 @@ def refusal(access: KafkaAccess, error: KafkaError) -> str | None:
     return None
 
 
-def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, Any]:
-    """Return an admin client and the cluster metadata.
+def connect(kafka: KafkaAccess | str, timeout_s: float, topics: Sequence[str] = ()) -> tuple[AdminClient, Any]:
+    """Return an admin client, and the cluster metadata with those of `topics` that exist.
 
     Raises `SettingsError` if Kafka refuses access or a property is invalid, and `Unavailable` on a timeout.
     """
@@ -124,7 +127,8 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
     is_last_chance = False
     while True:
         try:
-            return admin, admin.list_topics(timeout=max(0.0, min(round_s, deadline - time.monotonic())))
+            request_s = max(0.0, min(round_s, deadline - time.monotonic()))
+            return admin, topic_metadata(admin, topics or [DEFAULT_TOPIC], request_s, access)
         except KafkaException:
             admin.poll(0)  # delivers the error events to `refusals`
         if refusals.last is None:
@@ -140,13 +144,13 @@ def connect(kafka: KafkaAccess | str, timeout_s: float) -> tuple[AdminClient, An
             )
 
 
-def await_kafka(kafka: KafkaAccess | str) -> None:
+def await_kafka(kafka: KafkaAccess | str, topic: str) -> None:
     """Wait until a broker answers. Raises `SettingsError` if Kafka refuses access, and `Unavailable` on a timeout."""
     try:
-        connect(kafka, WARN_AFTER_S)
+        connect(kafka, WARN_AFTER_S, [topic])
     except Unavailable as error:
         _log.warning("waits_for_kafka within_s=%g why=%s", START_WITHIN_S, error)
-        connect(kafka, START_WITHIN_S)
+        connect(kafka, START_WITHIN_S, [topic])
 
 
 def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str]) -> None:
@@ -161,9 +165,10 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":
         return
-    admin, metadata = connect(access, ROUND_MAX_S)
     prefixes = [topic.removesuffix(".tasks") for topic in topics if topic.endswith(".tasks")]
-    legacy = [topic for prefix in prefixes for topic in legacy_topics(prefix) if topic in metadata.topics]
+    legacy = [topic for prefix in prefixes for topic in legacy_topics(prefix)]
+    admin, metadata = connect(access, ROUND_MAX_S, [topics[0], *legacy])
+    legacy = [topic for topic in legacy if topic in metadata.topics]
     topics, groups = [*topics, *legacy], [*groups, *legacy]
     options = {"include_authorized_operations": True, "request_timeout": RIGHTS_WITHIN_S}
     on_topics = _rights(lambda: admin.describe_topics(TopicCollection(list(topics)), **options))

@@ -24,7 +24,9 @@ def new_consumer(kafka: KafkaAccess | str, group: str, properties: Mapping[str, 
 
 
 def new_admin(kafka: KafkaAccess | str, properties: Mapping[str, Any] | None = None) -> AdminClient:
-    return AdminClient(KafkaAccess.of(kafka).client({"log_level": 0, **(properties or {})}))
+    """Return an admin client whose metadata requests create no topics. It is silent by default."""
+    own = {"log_level": 0, "allow.auto.create.topics": False, **(properties or {})}
+    return AdminClient(KafkaAccess.of(kafka).client(own))
 
 
 def next_messages(consumer: Consumer, timeout_s: float) -> list[Message]:

@@ -31,6 +31,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.opening import REQUEST_TIMEOUT_S, Opener
@@ -55,7 +56,7 @@ CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for
 SAVE_POLL_S = 0.01  # the keeper's pause while a ledger flush or a commit is outstanding
 RETRY_S = 0.25  # the pause after a failed request
 PROBE_EVERY_S = 2.0  # the interval of metadata requests for the task topic
-LIST_EVERY_S = 30.0  # the interval of metadata requests for all topics
+LIST_EVERY_S = 30.0  # the interval of metadata requests for the legacy topics too
 TROUBLE_AFTER_S = 6.0  # a shorter outage is not reported
 KEEPER_IDLE_S = 5.0  # the keeper closes its consumer after this long without work
 MONITOR_WAIT_S = 0.1  # how long to wait for the monitor while another thread uses it
@@ -105,7 +106,7 @@ class LogScanner:
         self._topics, self._shortest_delay_topic = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
         self.partition_count = 0
         self._partition_counts: dict[str, int] = {}  # by topic
-        self._next_probe_at = self._next_list_at = 0.0  # when to ask for the task topic, and for all topics
+        self._next_probe_at = self._next_list_at = 0.0  # when to ask for the task topic, and for the others
         self._outage: tuple[float, str] | None = None  # since when, and why
         self._reopen_at: dict[PartitionId, float] = {}  # when to retry each partition that could not be opened
         self._checkpoints_written = 0
@@ -287,7 +288,8 @@ class LogScanner:
     def _list_topics(self, consumer: Consumer, timeout_s: float) -> None:
         """Update the partition counts, and close the partitions that no longer exist."""
         self._scan.missing.clear()
-        found = {name: len(each.partitions) for name, each in consumer.list_topics(timeout=timeout_s).topics.items()}
+        listed = topic_metadata(consumer, [self._shortest_delay_topic, *self._topics], timeout_s, self._kafka).topics
+        found = {name: len(each.partitions) for name, each in listed.items()}
         self._partition_counts = {
             name: found[name] or self._partition_counts.get(name, 0) for name in self._topics if name in found
         }

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.kafka.access.clients import QUIET, new_consumer, next_messages
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.queries.lag import partitions_in
 from quorate.cluster.kafka.queries.span_reader import SpanReading, partition_of_message, rows_of, span_consumer
@@ -59,7 +60,7 @@ class WholeTopics:
         if backlog:
             consumer = span_consumer(kafka, group=reading_group(topics[0]))
             with suppress(KafkaException):
-                consumer.list_topics(timeout=timeout_s)  # otherwise the first read starts a second later
+                topic_metadata(consumer, topics, timeout_s)  # otherwise the first read starts a second later
             self._backlog = consumer, SpanReading(consumer, backlog)
 
     def poll(self) -> Iterator[Rows]:

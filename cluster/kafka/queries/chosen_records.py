@@ -8,6 +8,7 @@ from contextlib import closing
 from itertools import pairwise
 
 from quorate.cluster.kafka.access.clients import reading
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.records import PartitionId, Span
@@ -28,7 +29,8 @@ def read_chosen(
         return
     topic, _ = next(iter(unread))
     with reading("the tasks in Kafka"), closing(span_consumer(kafka, group=reading_group(topic))) as consumer:
-        consumer.list_topics(timeout=timeout_s)  # otherwise the first read starts a second later
+        # Otherwise the first read starts a second later.
+        topic_metadata(consumer, {topic for topic, _ in unread}, timeout_s)
         while spans := {partition: _next_span(left) for partition, left in unread.items() if left}:
             for partition, messages, span in read_spans(consumer, spans, silence_s=timeout_s):
                 found = {one.offset(): (one.key() or b"", one.value() or b"") for one in messages}

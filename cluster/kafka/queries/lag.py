@@ -12,7 +12,7 @@ alternatives do not work:
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -21,6 +21,7 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaExcepti
 from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client, raise_partition_errors
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
@@ -47,7 +48,7 @@ class LagReader:
     def __init__(
         self, kafka: KafkaAccess | str, group: str, topics: Sequence[str], monitor: SharedConsumer | None = None
     ) -> None:
-        self._topics, self._monitor = topics, monitor
+        self._kafka, self._topics, self._monitor = kafka, topics, monitor
         self._client = SharedConsumer(partial(offsets_client, kafka, group))
         self._partitions: list[PartitionId] = []
         self._refresh_partitions_at = 0.0
@@ -102,7 +103,7 @@ class LagReader:
     def _refresh_partitions(self, client: Consumer, timeout_s: float) -> None:
         now = time.monotonic()
         if now >= self._refresh_partitions_at:
-            self._partitions = partitions_in(client, self._topics, timeout_s)
+            self._partitions = partitions_in(client, self._topics, timeout_s, self._kafka)
             self._refresh_partitions_at = now + PARTITIONS_EVERY_S
 
 
@@ -142,9 +143,11 @@ class TopicEnds:
             return offsets_at(client, self._partitions, which, timeout_s)
 
 
-def partitions_in(consumer: Consumer, topics: Iterable[str], timeout_s: float) -> list[PartitionId]:
-    """Return the partitions of those topics that exist. Raises `KafkaException`."""
-    found = consumer.list_topics(timeout=timeout_s).topics
+def partitions_in(
+    consumer: Consumer, topics: Sequence[str], timeout_s: float, kafka: KafkaAccess | str | None = None
+) -> list[PartitionId]:
+    """Return the partitions of those topics that exist. Raises `KafkaException`. For `kafka`, see `topic_metadata`."""
+    found = topic_metadata(consumer, topics, timeout_s, kafka).topics if topics else {}
     return [(topic, partition) for topic in topics if topic in found for partition in found[topic].partitions]
 
 

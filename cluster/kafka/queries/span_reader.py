@@ -135,7 +135,7 @@ def _whole_topics(
 ) -> Iterator[tuple[Consumer, dict[PartitionId, Span]]]:
     """Yield a consumer, and the span of all stored records of each partition of the `topics` that exist."""
     with closing(span_consumer(kafka, group=reading_group(topics[0]))) as consumer, reading("the topics"):
-        partitions = partitions_in(consumer, topics, timeout_s)
+        partitions = partitions_in(consumer, topics, timeout_s, kafka)
         yield consumer, {each: Span(*watermarks_of(consumer, TopicPartition(*each), timeout_s)) for each in partitions}
 
 

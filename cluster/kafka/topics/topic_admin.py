@@ -24,6 +24,7 @@ from quorate.cluster.kafka.access.access_check import LOG_INTERVAL_S, connect
 from quorate.cluster.kafka.access.clients import new_admin, reading
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, TIMESTAMP_TYPE, is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -55,11 +56,11 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
 
     Raises `Unavailable` if the broker does not answer, and `SettingsError` if it refuses.
     """
-    admin, metadata = connect(kafka, timeout_s)
+    admin, metadata = connect(kafka, timeout_s, topics)
     missing = [topic for topic in topics if topic not in metadata.topics]
     if not missing:
         return
-    brokers = _await_brokers(kafka, admin, len(metadata.brokers))
+    brokers = _await_brokers(kafka, admin, len(metadata.brokers), missing[0])
     to_create = {topic: new_topic(topic, brokers, nodes) for topic in missing}
     reasons: dict[str, list[str]] = {}
     while to_create:
@@ -75,7 +76,7 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
                     f"Kafka rejects topic {topic} even without settings ({'; '.join(dict.fromkeys(reasons[topic]))}): "
                     "ask the Kafka administrator to create the topics that `quorate topics --commands` lists"
                 )
-            if error is None or _created_on_first_use(admin, topic, timeout_s):
+            if error is None or _created_on_first_use(kafka, topic, timeout_s):
                 del to_create[topic]
             elif error.code() in BY_ACL:
                 raise SettingsError(
@@ -100,7 +101,7 @@ def _creation_error(future: Future[Any], timeout_s: float) -> KafkaError | None:
     return None if error is None or error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS else error.args[0]
 
 
-def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> int:
+def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int, topic: str) -> int:
     """Wait briefly for the configured brokers, and return how many are up.
 
     Kafka lists only running brokers, and a topic that is created while only one is up keeps a single replica forever.
@@ -117,7 +118,7 @@ def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int) -> 
             break
         time.sleep(METADATA_POLL_S)
         with contextlib.suppress(KafkaException):
-            count = len(admin.list_topics(timeout=METADATA_TIMEOUT_MAX_S).brokers)
+            count = len(admin.list_topics(topic, timeout=METADATA_TIMEOUT_MAX_S).brokers)
     return count
 
 
@@ -160,7 +161,7 @@ def repair_topics(
         UnsafeTopics: Kafka rejects a setting without which tasks can be lost.
         Unavailable: Kafka did not answer a request.
     """
-    metadata = _await_topics(kafka, topics, timeout_s)
+    metadata = _await_topics(kafka, topics, timeout_s, if_present)
     replicas = {topic: replication_factor_of(metadata[topic]) for topic in (*topics, *if_present) if topic in metadata}
     wanted = {topic: settings for topic in replicas if (settings := wanted_settings(topic, replicas[topic]))}
     unapplied = apply_settings(kafka, wanted, dry_run=dry_run, timeout_s=timeout_s)
@@ -174,12 +175,15 @@ def repair_topics(
     return min(replicas.values(), default=0)
 
 
-def _await_topics(kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float) -> dict[str, Any]:
-    """Return the metadata of all topics, once it includes `topics`. Raises `Unavailable`."""
+def _await_topics(
+    kafka: KafkaAccess | str, topics: Sequence[str], timeout_s: float, if_present: Sequence[str] = ()
+) -> dict[str, Any]:
+    """Return the metadata of `topics` and `if_present`, once all `topics` exist. Raises `Unavailable`."""
     admin = new_admin(kafka)
     for _ in polling(timeout_s, METADATA_POLL_S):
         with reading("the topic metadata in Kafka"):
-            found = {name: one for name, one in admin.list_topics(timeout=timeout_s).topics.items() if one.partitions}
+            listed = topic_metadata(admin, [*topics, *if_present], timeout_s, kafka).topics
+        found = {name: one for name, one in listed.items() if one.partitions}
         if not (missing := [topic for topic in topics if topic not in found]):
             return found
     raise Unavailable(f"Kafka does not list topic {missing[0]}")
@@ -291,7 +295,7 @@ class RecordDeleter:
         if now >= self._refresh_at or not self._with_leader.issuperset(partitions):
             self._refresh_at = now + LEADER_LOOKUP_INTERVAL_S
             try:
-                found = self._client().list_topics(timeout=max(0.0, timeout_s)).topics
+                found = topic_metadata(self._client(), {topic for topic, _ in partitions}, max(0.0, timeout_s)).topics
             except KafkaException:
                 self._with_leader = set()
                 self._metadata_timeout_s = min(2 * self._metadata_timeout_s, METADATA_TIMEOUT_MAX_S)
@@ -310,9 +314,11 @@ class RecordDeleter:
         return self._client().delete_records(request, request_timeout=timeout_s, operation_timeout=timeout_s)
 
 
-def _created_on_first_use(admin: AdminClient, topic: str, timeout_s: float) -> bool:
+def _created_on_first_use(kafka: KafkaAccess | str, topic: str, timeout_s: float) -> bool:
     """Try to create a topic by requesting its metadata, because librdkafka's mock broker lacks CreateTopics."""
     with contextlib.suppress(KafkaException):
-        found = admin.list_topics(topic, timeout=timeout_s).topics.get(topic)
+        found = (
+            new_admin(kafka, {"allow.auto.create.topics": True}).list_topics(topic, timeout=timeout_s).topics.get(topic)
+        )
         return found is not None and found.error is None and len(found.partitions) > 0
     return False

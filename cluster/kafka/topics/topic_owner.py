@@ -13,6 +13,7 @@ from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.access.clients import new_admin
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, has_heartbeat
@@ -60,8 +61,8 @@ class TopicOwner:
     def _has_group_members(self, admin: AdminClient) -> bool:
         """Return whether a consumer group that versions 0.1 and 0.2 join has any member."""
         try:
-            existing = admin.list_topics(timeout=REQUEST_TIMEOUT_S).topics
-            groups = [delay_group(self._prefix), *(topic for topic in legacy_topics(self._prefix) if topic in existing)]
+            existing = topic_metadata(admin, legacy_topics(self._prefix), REQUEST_TIMEOUT_S, self._kafka).topics
+            groups = [delay_group(self._prefix), *existing]
             found = [future.result(REQUEST_TIMEOUT_S) for future in admin.describe_consumer_groups(groups).values()]
             return any(group.members for group in found)
         except (KafkaException, TimeoutError) as error:

@@ -22,7 +22,7 @@ _log = logging.getLogger(__name__)
 
 def add_partitions(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> None:
     """Add the partitions that `nodes` voters need, or log how to. Raises `Unavailable` and `SettingsError`."""
-    admin, metadata = connect(kafka, timeout_s)
+    admin, metadata = connect(kafka, timeout_s, topics)
     requests = [
         NewPartitions(topic, wanted)
         for topic in topics

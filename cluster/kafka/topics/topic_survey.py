@@ -62,7 +62,7 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
 
     Voters are the nodes that vote in Raft. Legacy topics are the task topics of versions 0.1 and 0.2.
     """
-    admin, metadata = connect(kafka, timeout_s)
+    admin, metadata = connect(kafka, timeout_s, [*all_topics(prefix), owner_topic(prefix), *legacy_topics(prefix)])
     legacy = [
         topic for topic in legacy_topics(prefix) if topic in metadata.topics and metadata.topics[topic].partitions
     ]

@@ -20,12 +20,13 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any, NamedTuple
 
-from confluent_kafka import KafkaError, KafkaException, TopicCollection
+from confluent_kafka import KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.kafka.access.access_check import Refusals
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.problems import SLOW_FORGOTTEN_S, Action, KafkaProblems
+from quorate.cluster.kafka.access.topic_metadata import is_absent, open_admins, topic_metadata
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.commit_stamp import stamp_of
 from quorate.cluster.watched_thread import Failed, WatchedThread
@@ -122,9 +123,9 @@ class TopicWatch:
             admin = self._client()
             if not self._has_ids:
                 # Describing topics needs a controller, which librdkafka's mock broker lacks.
-                metadata = admin.list_topics(timeout=REQUEST_TIMEOUT_S)
+                metadata = admin.list_topics(self.topics[0], timeout=REQUEST_TIMEOUT_S)
                 if metadata.controller_id not in metadata.brokers:
-                    present = dict.fromkeys(metadata.topics.keys() & self.topics)
+                    present = dict.fromkeys(topic_metadata(admin, self.topics, REQUEST_TIMEOUT_S).topics)
                     self._update(self.topics, present, next(self._requests))
                     return True
                 self._has_ids = True
@@ -149,8 +150,7 @@ class TopicWatch:
     def _client(self) -> AdminClient:
         with self._lock:
             if (admin := self._admin) is None:
-                own = {"allow.auto.create.topics": False, "error_cb": self._refusals}
-                admin = self._admin = new_admin(self._kafka, own)
+                admin = self._admin = open_admins[self._kafka] = new_admin(self._kafka, {"error_cb": self._refusals})
             return admin
 
     def _describe(self, topics: Sequence[str], timeout_s: float) -> Callable[[], bool]:
@@ -169,7 +169,7 @@ class TopicWatch:
             if error is None:
                 topic_id = answer.result().topic_id
                 present[topic] = stamp_of(topic_id.get_most_significant_bits(), topic_id.get_least_significant_bits())
-            elif not _is_missing(error):
+            elif not is_absent(error):
                 self.look_soon()
                 return False
         self._update(list(answers), present, request)
@@ -206,11 +206,6 @@ class TopicWatch:
             _log.warning("topics_replaced topics=%s: the records of the deleted topics are lost", ",".join(replaced))
             for notify in self.on_replaced:
                 notify(replaced)
-
-
-def _is_missing(error: BaseException) -> bool:
-    hidden = (KafkaError.UNKNOWN_TOPIC_OR_PART, KafkaError.TOPIC_AUTHORIZATION_FAILED)
-    return isinstance(error, KafkaException) and error.args[0].code() in hidden
 
 
 class TopicFollower:

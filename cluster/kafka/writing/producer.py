@@ -6,10 +6,10 @@ which needs the topic's partition count. Until that count is known, records with
 
 from __future__ import annotations
 
-import contextlib
 import math
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Collection, Hashable, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -69,7 +69,7 @@ class TaskProducer:
 
     With `partition_counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in
     use, and shares the partition counts and the writes in flight of that other producer. Failed writes are reported to
-    `problems`.
+    `problems`. The partition counts of `topics` are requested in advance, and those of other topics at their first use.
     """
 
     def __init__(
@@ -82,8 +82,10 @@ class TaskProducer:
         timeout_s: float = 30.0,
         partition_counts_from: TaskProducer | None = None,
         problems: KafkaProblems | None = None,
+        topics: Sequence[str] = (),
         _batch_bytes: int | None = None,
     ) -> None:
+        self._topics = topics
         self._problems = problems = problems or KafkaProblems(kafka)
         properties = QUIET | {
             "acks": acks,
@@ -266,6 +268,7 @@ class TaskProducer:
 
     def _poll(self, first_client: list[Producer]) -> None:
         producer, refresh_at = first_client.pop(), math.inf if self._is_on_demand else 0.0
+        to_refresh: deque[str] = deque()
         while not self._stopping.is_set() and not (self._is_on_demand and self._close_if_idle(producer)):
             if self._is_client_outdated:
                 producer = self._replace_client(producer)
@@ -273,7 +276,10 @@ class TaskProducer:
                 self._drain_old_clients()
             if time.monotonic() >= refresh_at:
                 refresh_at = time.monotonic() + REFRESH_EVERY_S
-                self._refresh_partition_counts(producer)
+                to_refresh = deque(dict.fromkeys([*self._topics, *self._partition_counts]))
+            # One topic per turn, so that acknowledgments are delivered in between.
+            if to_refresh and not self._refresh_partition_count(producer, to_refresh.popleft()):
+                to_refresh.clear()
             if self._held:
                 self._send_held(producer, self._metadata_timeout_s, time.monotonic())
             producer.poll(0.1)
@@ -309,18 +315,20 @@ class TaskProducer:
             self._client_and_thread = None
             return True
 
-    def _refresh_partition_counts(self, producer: Producer) -> None:
-        """Refresh the partition counts.
+    def _refresh_partition_count(self, producer: Producer, topic: str) -> bool:
+        """Refresh one topic's partition count, and return whether Kafka answered.
 
         A higher count takes effect one refresh later, which gives the nodes time to start reading the new partitions.
         """
-        with contextlib.suppress(KafkaException):
-            topics = producer.list_topics(timeout=METADATA_TIMEOUT_S).topics
-            seen = {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions}
-            self._partition_counts |= {
-                name: min(count, self._reported_counts.get(name, count)) for name, count in seen.items()
-            }
-            self._reported_counts |= seen
+        try:
+            found = producer.list_topics(topic, timeout=self._metadata_timeout_s).topics[topic]
+        except KafkaException:
+            self._metadata_timeout_s = min(2 * self._metadata_timeout_s, METADATA_TIMEOUT_MAX_S)
+            return False
+        if count := len(found.partitions):
+            self._partition_counts[topic] = min(count, self._reported_counts.get(topic, count))
+            self._reported_counts[topic] = count
+        return True
 
     def _hold(self, held: _HeldSend) -> None:
         """Hold records until the partition count is known, because the library's partitioner differs from Quorate's."""

@@ -25,8 +25,8 @@ _log = logging.getLogger(__name__)
 
 def has_legacy_topics(settings: NodeSettings) -> bool:
     """Return whether Kafka has the topics of an older version. Raises `Unavailable`."""
-    _, metadata = connect(settings.kafka_access, KAFKA_TIMEOUT_S)
-    return any(topic in metadata.topics for topic in legacy_topics(settings.prefix))
+    _, metadata = connect(settings.kafka_access, KAFKA_TIMEOUT_S, legacy_topics(settings.prefix))
+    return bool(metadata.topics)
 
 
 class Upgrade:
