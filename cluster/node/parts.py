@@ -81,6 +81,7 @@ from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.task_status.tasks import NodeTasks
+from quorate.cluster.node.topics.deletion_audit import DeletionAudit
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics
@@ -213,7 +214,7 @@ class Parts:
         upgrade = Upgrade(ledger, core.version, failed)
 
         # Notices replaced topics, and collects the problems with Kafka.
-        watch = TopicWatch(kafka, [*all_topics(prefix), owner_topic(prefix)], failed)
+        self._watch = watch = TopicWatch(kafka, [*all_topics(prefix), owner_topic(prefix)], failed)
 
         # Three Kafka producers: `prompt` for single submits, `bulk` for bulk submits, and `durable` for records that
         # all replicas must acknowledge. `name` labels a producer's thread.
@@ -223,6 +224,7 @@ class Parts:
         durable = new_producer(acks="all", name="results", linger_ms=PROMPT_LINGER_MS)
         self._producers = (bulk, prompt, durable)
         watch.on_replaced += [producer.renew for producer in self._producers]
+        watch.on_rotated += [producer.renew for producer in self._producers]
 
         # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
         self._ownership = TopicOwnership(
@@ -232,6 +234,8 @@ class Parts:
             on_caught_up=self._start_reading,  # called next, once this node's copy of the ledger is current
             watch=watch,
         )
+
+        self._audit = DeletionAudit(settings, ledger, durable, self._ownership.kafka_client, watch)
 
         # 1. The parts that run tasks.
         history_buffer = HistoryBuffer(is_enabled=settings.history_mb > 0)
@@ -349,6 +353,7 @@ class Parts:
                 submits,
                 peer_queries,
                 is_discarded=self._results.is_discarded,
+                deletions=self._audit.since_key,
             ),
             cancels=Cancels(settings.name, ledger, core.cancels, self._history),
             dead=dead,
@@ -362,7 +367,7 @@ class Parts:
                 why_not_ready=core.why_not_ready,
                 counted=parts_with_counters,
                 drain=self._drain,
-                problems=watch.problems,
+                problems=lambda: [*watch.problems.current(), *self._audit.problems()],
                 loss=lambda: self._ownership.loss,
             ),
             runs=run_statistics,
@@ -387,7 +392,7 @@ class Parts:
             is_settled=self._results.is_settled,
             watch=watch,
         )
-        topic_chores = TopicChores(core, settled, self._ownership, watch)
+        topic_chores = TopicChores(core, settled, self._ownership, watch, self._audit)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
         purged_delays = PurgedDelays(core, delay_lookup, delayed, self._history)
@@ -439,6 +444,7 @@ class Parts:
     def _start_reading(self, lost_below: int) -> None:
         """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
         self._flow.lose_ledger(lost_below)  # only records the boundary
+        self._audit.audit_before_reading()
         self._start(Start.CAUGHT_UP)
         self._partition_keeper.start()  # it outlives the services, to hand over their partitions
 
@@ -447,6 +453,8 @@ class Parts:
 
         A Kafka outage does not count, because it would make all nodes unready together.
         """
+        if self._watch.refusal:
+            return self._watch.refusal
         if self._ownership.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
         if not self._ownership.is_confirmed.is_set():

@@ -215,8 +215,8 @@ class NodeSettings:
             SettingsError: A setting is invalid or conflicts with another. The message names it.
         """
         access = kafka_access(self.kafka, self.kafka_config, self.kafka_properties)
-        # The files may be pipes, so they are read only once.
-        settings = replace(self, kafka=access.addresses, kafka_config=None, kafka_properties=dict(access.properties))
+        # The files may be pipes, so checking the result does not read them again.
+        settings = replace(self, kafka=access.addresses, kafka_config=None, kafka_properties=access.rotating or {})
         settings.bound(settings.listen)  # raises if `bind` is malformed
         for one in fields(settings):
             _check(f"--{one.name.replace('_', '-')}", getattr(settings, one.name), one.metadata)

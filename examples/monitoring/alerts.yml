@@ -38,14 +38,20 @@ groups:
           summary: "Kafka is unreachable, or no node is reading some partitions. Check the brokers, and run `quorate doctor`."
 
       - alert: QuorateKafkaOrDiskFails
-        expr: group by (job, namespace, about, action, reason) (quorate_problem{level="error"})
+        expr: group by (job, namespace, about, action, reason) (quorate_problem{level="error", reason!="TASKS_DELETED"})
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Tasks are held up by a {{ $labels.about }} problem ({{ $labels.action }}: {{ $labels.reason }}). Run `quorate status` for the remedy."
 
+      - alert: QuorateTasksWereDeleted
+        expr: group by (job, namespace) (quorate_problem{level="error", reason="TASKS_DELETED"})
+        labels: {severity: critical}
+        annotations:
+          summary: "Kafka has deleted unfinished tasks. Run `quorate status` for the topics, and check their retention."
+
       - alert: QuorateKafkaIsImpaired
-        expr: group by (job, namespace, action, reason) (quorate_problem{level="warning"})
+        expr: group by (job, namespace, action, reason) (quorate_problem{level="warning", reason!="TASKS_DELETED"})
         for: 15m
         labels: {severity: warning}
         annotations:

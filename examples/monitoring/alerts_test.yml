@@ -154,6 +154,19 @@ tests:
             exp_annotations:
               summary: "Kafka refuses or throttles some requests (transfer: QUOTA). Run `quorate status` for the remedy."
 
+  - name: deleted tasks raise one alert of their own
+    interval: 1m
+    input_series:
+      - {series: 'quorate_problem{job="quorate", instance="n1", about="kafka", action="keep", reason="TASKS_DELETED", level="error"}', values: '1x20'}
+    alert_rule_test:
+      - {alertname: QuorateKafkaOrDiskFails, eval_time: 5m, exp_alerts: []}
+      - alertname: QuorateTasksWereDeleted
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: quorate}
+            exp_annotations:
+              summary: "Kafka has deleted unfinished tasks. Run `quorate status` for the topics, and check their retention."
+
   - name: a task waits for a worker for more than 15 minutes
     interval: 1m
     input_series:

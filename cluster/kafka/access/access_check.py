@@ -25,8 +25,9 @@ from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.property_errors import advice_on_quotes, explain_invalid
+from quorate.cluster.kafka.access.token_function import token_source
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
-from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.configuration.kafka_access import TOKEN_FUNCTION, KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import tasks_topic
@@ -93,6 +94,8 @@ def refusal(access: KafkaAccess, error: KafkaError) -> str | None:
         reason = reason.removeprefix("SASL authentication error: ")
         if "handshake failed" in reason:
             return f"{where} does not support this SASL mechanism: {reason}; check sasl.mechanism"
+        if (function := access.get(TOKEN_FUNCTION)) and (failure := token_source(function).failure):
+            return failure
         mechanism = access.get("sasl.mechanisms").upper()
         check = "sasl.oauthbearer.*" if mechanism == "OAUTHBEARER" else "sasl.username and sasl.password"
         return f"{where} refused to authenticate {access.user}: {reason}; check {check}"
@@ -153,7 +156,9 @@ def await_kafka(kafka: KafkaAccess | str, topic: str) -> None:
         connect(kafka, START_WITHIN_S, [topic])
 
 
-def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str]) -> None:
+def require_rights(
+    kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequence[str], *, is_running: bool = False
+) -> None:
     """Check the ACLs without which a node would wait forever. Raises `SettingsError` and `Unavailable`.
 
     The node must be allowed to read and write `topics`, and to read `groups`. Nothing is checked on a PLAINTEXT
@@ -161,6 +166,9 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
 
     Older versions stored tasks in other topics, the *legacy* topics, each with a consumer group of the same name. If
     `topics` includes a task topic, those of its legacy topics that still exist are checked too, with their groups.
+
+    For a node that `is_running`, no group is checked and nothing is logged. Its commits show a missing ACL, and an
+    admin client can crash while a group's coordinator moves (`lag.py`).
     """
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":
@@ -172,7 +180,7 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
     topics, groups = [*topics, *legacy], [*groups, *legacy]
     options = {"include_authorized_operations": True, "request_timeout": RIGHTS_WITHIN_S}
     on_topics = _rights(lambda: admin.describe_topics(TopicCollection(list(topics)), **options))
-    on_groups = _rights(lambda: admin.describe_consumer_groups(list(groups), **options))
+    on_groups = {} if is_running else _rights(lambda: admin.describe_consumer_groups(list(groups), **options))
     for kind, rights, needed in (
         ("topic", on_topics, {AclOperation.READ, AclOperation.WRITE}),
         ("group", on_groups, {AclOperation.READ}),
@@ -184,7 +192,7 @@ def require_rights(kafka: KafkaAccess | str, topics: Sequence[str], groups: Sequ
                 f"Kafka does not let {access.user} {verbs} {len(missing)} {kind}s, for example {missing[0]}: "
                 f"add an ACL for all {kind}s whose names start with the node's --prefix; see docs/operate/kafka.md"
             )
-    if any(AclOperation.DELETE not in allowed for allowed in on_topics.values()):
+    if not is_running and any(AclOperation.DELETE not in allowed for allowed in on_topics.values()):
         _log.warning(
             "records_stay_in_kafka why=%s is not authorized to delete records do=allow `delete` for topics", access.user
         )

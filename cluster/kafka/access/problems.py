@@ -50,6 +50,9 @@ class Action(enum.StrEnum):
     COMMIT = "commit"
     DELETE = "delete"
     TRANSFER = "transfer"
+    ROTATE = "rotate"
+    CONFIGURE = "configure"
+    KEEP = "keep"  # see `deletion_audit.py`
 
 
 PHRASES = {
@@ -60,8 +63,11 @@ PHRASES = {
     Action.COMMIT: "cannot commit offsets of",
     Action.DELETE: "cannot delete finished records from",
     Action.TRANSFER: "requests are throttled",
+    Action.ROTATE: "cannot use the changed credentials",
+    Action.CONFIGURE: "the settings have changed for",
 }
-WARNINGS = (Action.DELETE, Action.TRANSFER)  # tasks still run
+WARNINGS = (Action.DELETE, Action.TRANSFER, Action.ROTATE)  # tasks still run
+WARNING_REASONS = ("REVERTED", "WRONG_SETTINGS")
 
 
 class _Key(NamedTuple):
@@ -76,10 +82,11 @@ class _Failure:
     first_at: float
     last_at: float
     forgotten_at: float
+    is_certain: bool
 
     @property
     def is_lasting(self) -> bool:
-        return self.last_at - self.first_at >= LASTING_S
+        return self.is_certain or self.last_at - self.first_at >= LASTING_S
 
 
 class KafkaProblems:
@@ -101,19 +108,31 @@ class KafkaProblems:
         self._next_log_at: dict[tuple[Action, str], float] = {}
         self._stored_at = self._throttled_until = -math.inf
 
-    def report(self, action: Action, topic: str, reason: str, why: str, forgotten_s: float = FORGOTTEN_S) -> None:
-        """Note a failure. `reason` is a short code, and `why` explains it. `topic` is "" for Kafka as a whole."""
+    def report(
+        self,
+        action: Action,
+        topic: str,
+        reason: str,
+        why: str,
+        forgotten_s: float = FORGOTTEN_S,
+        *,
+        is_certain: bool = False,
+    ) -> None:
+        """Note a failure. `reason` is a short code, and `why` explains it. `topic` is "" for Kafka as a whole.
+
+        A failure that `is_certain` is a problem without having to recur.
+        """
         now, key, why = self._clock(), _Key(action, reason, topic), self.without_secrets(why)
         with self._lock:
             known = self._failures.get(key)
             first_at = known.first_at if known is not None and now < known.forgotten_at else now
-            failure = self._failures[key] = _Failure(why, first_at, now, now + forgotten_s)
+            failure = self._failures[key] = _Failure(why, first_at, now, now + forgotten_s, is_certain)
             if should_log := failure.is_lasting and now >= self._next_log_at.get((action, reason), now):
                 self._next_log_at[action, reason] = now + LOG_AGAIN_S
         if first_at == now:
             self._on_new()
         if should_log:
-            level = logging.ERROR if _is_wrong(action, topic) else logging.WARNING
+            level = logging.ERROR if _is_wrong(key) else logging.WARNING
             _log.log(level, "kafka_problem action=%s topic=%s reason=%s why=%s", action, topic or "-", reason, why)
 
     def report_error(self, action: Action, topic: str, error: KafkaError, forgotten_s: float = FORGOTTEN_S) -> None:
@@ -139,15 +158,17 @@ class KafkaProblems:
         """Return whether Kafka has stored a record since `moment`, or has made this node wait because of a quota."""
         return max(self._stored_at, self._throttled_until) >= moment
 
-    def resolve(self, action: Action | None = None, topic: str | None = None) -> None:
-        """Forget the failures of this action and topic. None stands for any."""
+    def resolve(self, action: Action | None = None, topic: str | None = None, reason: str | None = None) -> None:
+        """Forget the failures of this action, topic and reason. None stands for any."""
         if not self._failures:
             return
         with self._lock:
             self._failures = {
                 key: failure
                 for key, failure in self._failures.items()
-                if action not in (None, key.action) or topic not in (None, key.topic)
+                if action not in (None, key.action)
+                or topic not in (None, key.topic)
+                or reason not in (None, key.reason)
             }
 
     def current(self) -> list[ProblemView]:
@@ -164,15 +185,20 @@ class KafkaProblems:
                 action=action.value,
                 reason=reason,
                 sentence=f"{PHRASES[action]}{_listed([key.topic for key in keys])}: {lasting[keys[0]]}",
-                is_wrong=any(_is_wrong(action, key.topic) for key in keys),
+                is_wrong=any(_is_wrong(key) for key in keys),
             )
             for (action, reason), keys in by_cause.items()
         ]
 
 
-def _is_wrong(action: Action, topic: str) -> bool:
-    """Return whether the failure can hold up tasks."""
-    return not (action in WARNINGS or is_history_topic(topic) or is_owner_topic(topic))
+def _is_wrong(key: _Key) -> bool:
+    """Return whether the failure can hold up or lose tasks."""
+    return not (
+        key.action in WARNINGS
+        or key.reason in WARNING_REASONS
+        or is_history_topic(key.topic)
+        or is_owner_topic(key.topic)
+    )
 
 
 def _listed(topics: list[str]) -> str:

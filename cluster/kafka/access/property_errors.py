@@ -9,7 +9,7 @@ from __future__ import annotations
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
 
-from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, KafkaAccess, is_quoted
+from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, TOKEN_FUNCTION, KafkaAccess, is_quoted
 
 NOT_ONE_PROPERTY = "Failed to create"  # starts the library's errors about a combination of properties
 
@@ -18,7 +18,7 @@ def explain_invalid(access: KafkaAccess, error: KafkaException) -> str:
     """Return the message for the `error` that creating a client with these properties raised."""
     unknown, faults = [], []
     for name, value in access.properties:
-        why = access.without_secrets(_rejection(name, value))
+        why = "" if name == TOKEN_FUNCTION else access.without_secrets(_rejection(name, value))
         if why.startswith("No such configuration property"):
             unknown.append(name if value or "." in name else "a line without a value")  # which may be a password
         elif why:

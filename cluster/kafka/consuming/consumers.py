@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Mapping
 from typing import Any
 
@@ -24,3 +25,15 @@ PROPERTIES = QUIET | {
 def assigned_consumer(kafka: KafkaAccess | str, group: str, properties: Mapping[str, Any] | None = None) -> Consumer:
     """Return a consumer for use with `assign`, whose offsets belong to `group`. `properties` override the defaults."""
     return new_consumer(kafka, group, {**PROPERTIES, **(properties or {})})
+
+
+def retire(consumer: Consumer, kafka: KafkaAccess | str) -> None:
+    """Close a consumer with outdated credentials, without waiting. Its callbacks then run on another thread.
+
+    `close` blocks for as long as a commit is outstanding and Kafka refuses the login. A new password lets the commit
+    end. The client library cannot change other credentials, so such a consumer may remain until the process exits.
+    """
+    access = KafkaAccess.of(kafka)
+    if access.get("sasl.password"):
+        consumer.set_sasl_credentials(access.get("sasl.username"), access.get("sasl.password"))
+    threading.Thread(target=consumer.close, name="retired-consumer", daemon=True).start()

@@ -32,7 +32,7 @@ from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
-from quorate.cluster.kafka.consuming.consumers import assigned_consumer
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer, retire
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.opening import REQUEST_TIMEOUT_S, Opener
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
@@ -116,6 +116,8 @@ class LogScanner:
         self._follower = TopicFollower(self._watch, [self._topic])
         self._watch.on_replaced.append(lambda _topics: self._wake.set())
         self._scan_consumer_outdated = threading.Event()
+        self._is_rotated = threading.Event()  # the keeper must replace its consumer, to use new credentials
+        self._watch.on_rotated.extend([self._is_rotated.set, self._renew_consumers])
         self._refusals = Refusals(self._kafka, log_refusal)
         self._scan_errors = ReaderErrors(self._topic, problems)
         self._keeper_errors = ReaderErrors(self._topic, problems, Action.COMMIT)
@@ -198,8 +200,15 @@ class LogScanner:
     def _run_keeper(self) -> None:
         properties = RANGE_PROPERTIES | {"on_commit": self._on_commit, "error_cb": self._refusals}
         while not self._keeper.stopping.is_set():
-            with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
+            self._is_rotated.clear()
+            consumer = assigned_consumer(self._kafka, self._group, properties)
+            try:
                 self._work_until_idle(consumer)
+            finally:
+                if self._is_rotated.is_set():
+                    retire(consumer, self._kafka)
+                else:
+                    consumer.close()
             self._watch_while_idle()
         if self._is_save_due():  # progress arrived just before the stop
             with closing(assigned_consumer(self._kafka, self._group, properties)) as consumer:
@@ -212,6 +221,8 @@ class LogScanner:
             self._wake.clear()
             if self._follower.take_replaced():
                 return self._start_over()
+            if self._is_rotated.is_set():
+                return self._wake.set()
             self._watch_topics(consumer, REQUEST_TIMEOUT_S)
             is_opening = self._open_partitions(opener)
             is_saving = self._save(consumer)
@@ -233,6 +244,9 @@ class LogScanner:
             if topic == self._topic:
                 self._owned.close(log, is_truncated=True)
         self._completed.forget()
+        self._renew_consumers()
+
+    def _renew_consumers(self) -> None:
         self._scan_consumer_outdated.set()
         self._scan.wake.set()
         self._rereader.renew()

@@ -129,7 +129,7 @@ class OpenRecords:
         """Return each partition's span from its committed offset to its end, and keep the commits' metadata."""
         consumer, timeout_s = self._consumer, self._timeout_s
         other_topics = [topic for group_topics in other_groups.values() for topic in group_topics]
-        partitions = partitions_in(consumer, [*topics, *other_topics], timeout_s, self._kafka)
+        partitions = partitions_in(consumer, [*topics, *other_topics], timeout_s, self._access)
         begins = offsets_at(consumer, partitions, OFFSET_BEGINNING, timeout_s)
 
         # Ask the main group first. A `PartitionId` is a pair of a topic and a partition number.

@@ -59,6 +59,20 @@ def unmet_settings(wanted: Settings, present: Settings) -> dict[str, str]:
     return {name: value for name, value in wanted.items() if not _is_met(name, value, present.get(name))}
 
 
+def reverted_settings(topic: str, replicas: int, present: Settings, results_ms: int) -> dict[str, str]:
+    """Return the settings that a running node restores. It leaves out the optional ones, which Kafka may reject.
+
+    Results must be kept for `results_ms`. A longer retention stays, because another node may have been given one.
+    """
+    unmet = unmet_settings(wanted_settings(topic, replicas), present)
+    if is_results_topic(topic):
+        if 0 <= int(present.get("retention.ms", -1)) < results_ms:
+            unmet["retention.ms"] = str(results_ms)
+        if present.get("retention.bytes", "-1") != "-1":
+            unmet["retention.bytes"] = "-1"
+    return {name: value for name, value in unmet.items() if name not in OPTIONAL}
+
+
 def _is_met(name: str, wanted: str, present: str | None) -> bool:
     if present is None:
         return name not in KEPT_FOREVER and name not in OPTIONAL

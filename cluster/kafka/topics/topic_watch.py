@@ -26,6 +26,7 @@ from confluent_kafka.admin import AdminClient
 from quorate.cluster.kafka.access.access_check import Refusals
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.problems import SLOW_FORGOTTEN_S, Action, KafkaProblems
+from quorate.cluster.kafka.access.rotation import Rotation
 from quorate.cluster.kafka.access.topic_metadata import is_absent, open_admins, topic_metadata
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.commit_stamp import stamp_of
@@ -36,6 +37,7 @@ RETRY_S = 1.0  # the least time between two looks, and their interval while some
 REQUEST_TIMEOUT_S = 6.0
 IDLE_S = 5.0  # a client costs several threads, so the watch closes it if `verify` was not called for this long
 STOP_S = 1.0
+ROTATION_EVERY_S = 5.0  # the least time between two readings of the credential files
 MISSING_ADVICE = "create the topics with the commands that `quorate topics --commands` prints, or restart a node"
 
 _log = logging.getLogger(__name__)
@@ -60,6 +62,8 @@ class TopicWatch:
         identities: The identity of each topic that Kafka has ever listed. It is copied on write.
         problems: The node's problems with Kafka, to which the watch adds outages and missing topics.
         on_replaced: Functions that are called with the replaced topics. They must not wait.
+        on_rotated: Functions that are called when clients must be replaced to use new credentials (`rotation.py`).
+        refusal: Why Kafka keeps refusing this node's login, or "".
     """
 
     def __init__(
@@ -70,6 +74,10 @@ class TopicWatch:
         self.on_replaced: list[Callable[[Collection[str]], None]] = []
         self._lock, self._wake = threading.Lock(), threading.Event()
         self.problems = KafkaProblems(kafka, on_new=self._wake.set)  # a failure may be due to a replaced topic
+        self._rotation = Rotation(self._kafka, self.problems)
+        self.on_rotated, self.refusal = self._rotation.on_rotated, ""
+        self.on_rotated.append(self._drop_client)
+        self._was_refused, self._rotation_at = False, 0.0
         self._admin: AdminClient | None = None
         self._refusals = Refusals(self._kafka)
         self._verified_at = -IDLE_S
@@ -107,6 +115,9 @@ class TopicWatch:
             is_answered = self._look()
             self._report(is_answered, was_answered)
             was_answered = is_answered
+            if time.monotonic() >= self._rotation_at:
+                self._rotation_at = time.monotonic() + ROTATION_EVERY_S
+                self._rotation.check(self.topics[0])
             is_well = is_answered and not self._missing & self._needed
             # A secured client stays open, because each new one would log in again and might request an OAuth token.
             is_idle = self._kafka.protocol == "PLAINTEXT" and time.monotonic() >= self._verified_at + IDLE_S
@@ -138,6 +149,12 @@ class TopicWatch:
 
     def _report(self, is_answered: bool, was_answered: bool) -> None:
         refusal, self._refusals.last = self._refusals.last, None
+        # It takes two looks to begin or end a refusal without an answer. A broker that is starting or dying can seem to
+        # refuse a valid login, and a busy one may not refuse in time.
+        is_refused = bool(refusal) and not is_answered
+        if is_answered or is_refused == self._was_refused:
+            self.refusal = refusal if refusal and is_refused else ""
+        self._was_refused = is_refused
         if not is_answered:
             why = refusal or f"no broker answers at {self._kafka}; check the brokers and the network"
             self.problems.report(Action.CONNECT, "", "REFUSED" if refusal else "UNREACHABLE", why, SLOW_FORGOTTEN_S)
@@ -146,6 +163,9 @@ class TopicWatch:
             self.problems.resolve()  # the outage explains the other failures; those that remain are reported again
         for topic in self._missing & self._needed:
             self.problems.report(Action.FIND, topic, "UNKNOWN_TOPIC", f"deleted, or hidden by an ACL; {MISSING_ADVICE}")
+
+    def _drop_client(self) -> None:
+        self._admin = None
 
     def _client(self) -> AdminClient:
         with self._lock:

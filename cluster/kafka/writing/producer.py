@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from confluent_kafka import KafkaError, KafkaException, Message, Producer
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
-from quorate.cluster.kafka.access.clients import QUIET
+from quorate.cluster.kafka.access.clients import QUIET, new_producer
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import FORGOTTEN_S, SLOW_FORGOTTEN_S, Action, KafkaProblems
 from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send
@@ -101,9 +101,10 @@ class TaskProducer:
         if not linger_ms:
             properties["max.in.flight"] = PROMPT_REQUESTS_MAX
         access = KafkaAccess.of(kafka)
-        self._config, self._name = access.client(properties | {"error_cb": Refusals(access, log_refusal)}), name
+        properties["error_cb"] = Refusals(access, log_refusal)
+        self._new_client, self._name = partial(new_producer, access, properties), name
         if _batch_bytes is not None:
-            self._config["batch.size"] = _batch_bytes
+            self._new_client = partial(new_producer, access, properties, {"batch.size": _batch_bytes})
         self._is_on_demand = partition_counts_from is not None
         # By topic: the partition counts in use, and those that Kafka reported last, which may be higher.
         self._partition_counts: dict[str, int] = (
@@ -232,12 +233,13 @@ class TaskProducer:
                 return [STILL_WRITING if reason is UNANSWERED else reason for reason in reasons]
         return reasons
 
-    def renew(self, replaced: Collection[str]) -> None:
-        """Continue with a new client, because these topics were replaced (`topic_watch.py`). This does not wait."""
+    def renew(self, replaced: Collection[str] = ()) -> None:
+        """Continue with a new client, because of new credentials or these replaced topics. This does not wait."""
         for topic in replaced:
             self._partition_counts.pop(topic, None)
             self._reported_counts.pop(topic, None)
-        self.in_flight.clear()
+        if replaced:
+            self.in_flight.clear()
         self._is_client_outdated = True
         if self._for_smaller_batches is not None:
             self._for_smaller_batches.renew(replaced)
@@ -259,7 +261,7 @@ class TaskProducer:
     def _open(self) -> Producer:
         """Return the client, and create it and its polling thread if there is none."""
         if self._client_and_thread is None:
-            producer = Producer(self._config)
+            producer = self._new_client()
             # A thread keeps its arguments until it ends. `_poll` empties the list, so that a replaced client is freed.
             thread = threading.Thread(target=self._poll, args=([producer],), name=f"{self._name}-producer", daemon=True)
             thread.start()
@@ -288,7 +290,7 @@ class TaskProducer:
     def _replace_client(self, old: Producer) -> Producer:
         self._is_client_outdated = False
         try:
-            new = Producer(self._config)
+            new = self._new_client()
         except KafkaException as error:  # for example, the process has no file descriptors left
             self._is_client_outdated = True
             self._problems.report_error(Action.CONNECT, "", error.args[0])

@@ -13,7 +13,6 @@ from dataclasses import dataclass, field, fields, replace
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
-from quorate.cluster.kafka.access.problems import KafkaProblems
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.handlers.labels_table import routing_labels
@@ -73,7 +72,7 @@ class NodeViews:
         why_not_ready: Returns why the node is not ready, or "" if it is.
         counted: The parts whose counters are reported.
         drain: Tracks how far this node has been drained.
-        problems: The node's lasting problems with Kafka.
+        problems: Returns the node's lasting problems with Kafka.
         loss: Returns the record of a lost ledger that the current one replaced, if any.
     """
 
@@ -83,7 +82,7 @@ class NodeViews:
     why_not_ready: Callable[[], str]
     counted: Sequence[Counted]
     drain: Drain
-    problems: KafkaProblems
+    problems: Callable[[], Sequence[ProblemView]]
     loss: Callable[[], LedgerLoss | None]
     _started_at: float = field(default_factory=time.monotonic)
 
@@ -136,7 +135,7 @@ class NodeViews:
             certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
             drain=self.drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
-            problems=(*_disk_problems(self.context.ledger.disk_full), *self.problems.current()),
+            problems=(*_disk_problems(self.context.ledger.disk_full), *self.problems()),
             start_errors=tuple(
                 f"{each.source.name}: {error}"
                 for each in self.context.executor.sources()

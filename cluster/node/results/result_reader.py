@@ -67,6 +67,8 @@ class ResultReader:
         kafka, ttl_s = settings.kafka_access, settings.result_ttl_s
         results, dead = results_topic(settings.prefix), dead_topic(settings.prefix)
         watch = watch or TopicWatch(kafka)
+        self._is_rotated = threading.Event()  # the consumer must be replaced, to use new credentials
+        watch.on_rotated.append(self._is_rotated.set)
         self._follower = TopicFollower(watch, [results, dead])
         self._errors = ReaderErrors(f"{results} or {dead}", watch.problems)
         self._kafka, self._results_topic, self._dead_topic = kafka, results, dead
@@ -230,11 +232,17 @@ class ResultReader:
         return True
 
     def _read_until_topics_change(self) -> None:
+        self._is_rotated.clear()
         open_topics = partial(WholeTopics, self._kafka, self._next_offsets, self._backlog, self._errors)
         if (topics := self._retry_until_available(open_topics)) is None:
             return
         with closing(topics):
-            while not (self._thread.stopping.is_set() or self._follower.is_outdated or self._has_new_partitions):
+            while not (
+                self._thread.stopping.is_set()
+                or self._follower.is_outdated
+                or self._has_new_partitions
+                or self._is_rotated.is_set()
+            ):
                 for batch in topics.poll():
                     with self._index_changed:
                         self._add(batch)

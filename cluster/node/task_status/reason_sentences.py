@@ -17,6 +17,7 @@ from quorate.cluster.node.dependencies.reports import Awaited, awaited_sentence
 from quorate.cluster.node.limits.limit_commands import Change
 from quorate.cluster.node.load.backlog_counts import LaneBacklog
 from quorate.cluster.node.retries.retry_record import last_error, last_traceback
+from quorate.cluster.values.formats.deletion_record import Deletion, summary
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.log.reasons import Cause, Reason
@@ -59,6 +60,7 @@ class TaskFacts:
         waits_for: The first unfinished task with its order key, unless that is the task itself.
         predecessors: How many unfinished tasks with its order key come before it.
         awaited: The unfinished tasks that it was submitted to run after.
+        deletions: The unfinished records that Kafka is known to have deleted since its key was issued.
     """
 
     status: TaskStatus
@@ -82,6 +84,7 @@ class TaskFacts:
     waits_for: TaskStatus | None = None
     predecessors: int = 0
     awaited: Awaited | None = None
+    deletions: Sequence[Deletion] = ()
 
     @property
     def handler(self) -> str:
@@ -168,7 +171,13 @@ class _Explainer:
             then = "will run" if status.when_due == WhenDue.RUN else "will be queued in its lane"
             yield "delayed", f"the task is delayed and {then} at {self._format_time(status.due_ms)}"
         obstacles = self._all_obstacles("the task is queued")
-        if not obstacles and status.state is TaskState.WAITING and status.attempt:
+        if is_due and facts.deletions and facts.envelope is None and facts.is_search_complete:
+            yield (
+                "deleted",
+                f"Kafka has no record of the task, and {summary(facts.deletions)}. If the task was accepted before "
+                f"then, it is lost: run `quorate cancel {status.key}`, and submit it again",
+            )
+        elif not obstacles and status.state is TaskState.WAITING and status.attempt:
             # An attempt has started, but the task is neither running nor waiting for a retry.
             where = f"on {status.node}" if status.node else "on a node that is gone"
             yield (

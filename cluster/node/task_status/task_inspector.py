@@ -40,6 +40,7 @@ from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
+from quorate.cluster.values.formats.deletion_record import Deletion
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import deciding
@@ -72,6 +73,7 @@ class TaskInspector:
         submits: Has the latest count of the cluster's backlog.
         peers: Asks all nodes why they do not start a task.
         is_discarded: Returns whether an operator has discarded a dead task.
+        deletions: Returns the deletions of unfinished tasks that may have included a task.
     """
 
     context: NodeContext
@@ -83,6 +85,7 @@ class TaskInspector:
     submits: Submits
     peers: PeerQueries
     is_discarded: Callable[[int], bool]
+    deletions: Callable[[int], Sequence[Deletion]]
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
@@ -101,7 +104,7 @@ class TaskInspector:
             facts = replace(facts, description=self._describe_dead([key], deadline).get(key))
         if runs and facts.description is None:
             facts = replace(facts, description=describe_finished(runs[-1]))
-        facts = self._with_rules(replace(facts, runs=runs))
+        facts = self._with_rules(replace(facts, runs=runs, deletions=self.deletions(key)))
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self.context.settings.name)
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(

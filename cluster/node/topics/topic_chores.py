@@ -1,7 +1,8 @@
 """Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else.
 
-Every node checks the topics' settings when it starts, and again after a topic was replaced. The leader also keeps the
-owner record current, counts the delayed tasks and deletes old dead-letter records.
+Every node applies the topics' settings when it starts, and again after a topic was replaced. It then keeps reviewing
+them, and looks for deleted tasks. The leader also keeps the owner record current, counts the delayed tasks and deletes
+old dead-letter records.
 
 The leader is the Raft leader, as `KeyService` reports it. The *owner record* says which cluster and nodes use the
 topics.
@@ -15,7 +16,9 @@ from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.topics.deletion_audit import DeletionAudit
 from quorate.cluster.node.topics.lost_orders import LostOrders
+from quorate.cluster.node.topics.topic_review import TopicReview
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.values.errors import Unavailable
@@ -35,12 +38,18 @@ class TopicChores:
     """
 
     def __init__(
-        self, context: NodeContext, settled: SettledRecords, ownership: TopicOwnership, watch: TopicWatch
+        self,
+        context: NodeContext,
+        settled: SettledRecords,
+        ownership: TopicOwnership,
+        watch: TopicWatch,
+        audit: DeletionAudit,
     ) -> None:
         self._settings, self._ledger = context.settings, context.ledger
         self._settled, self._ownership = settled, ownership
         self._follower = TopicFollower(watch, watch.topics)
         self._lost_orders = LostOrders(context.settings, context.ledger, context.orders, watch)
+        self._audit, self._review = audit, TopicReview(context.settings, watch.problems)
         self.delayed: int | None = None
         self._thread = WatchedThread("topic-chores", self._run, context.failed, stop_s=STOP_S)
         self.start, self.stop = self._thread.start, self._thread.stop
@@ -50,7 +59,7 @@ class TopicChores:
         while not self._thread.stopping.is_set():
             if self._follower.take_replaced():
                 self._adjust_topics()
-            self._check_orders()
+            self._check_topics()
             if self._is_leader():
                 self._run_as_leader()
             self._ownership.update()  # only the leader changes the record
@@ -58,6 +67,11 @@ class TopicChores:
 
     def _adjust_topics(self) -> None:
         adjust_topics(self._settings, lambda: len(self._ledger.members()), self._thread.stopping)
+
+    def _check_topics(self) -> None:
+        self._review.review_if_due()
+        self._audit.audit_if_due()
+        self._check_orders()
 
     def _check_orders(self) -> None:
         """Unblock the order keys whose tasks were deleted. Every voter does this, as the leader may change."""
@@ -75,7 +89,7 @@ class TopicChores:
         try:
             while self._is_leader() and not (self._thread.stopping.is_set() or self._follower.is_outdated):
                 self._ownership.update()
-                self._check_orders()
+                self._check_topics()
                 try:
                     self.delayed = sum(lag.read().values())
                     self._settled.sweep()  # deletes the old dead-letter records that are no longer needed

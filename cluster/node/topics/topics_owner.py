@@ -118,6 +118,7 @@ class TopicOwnership:
         self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed, watch.problems)
         self.leave, self.kafka_client = self._heartbeat.stop, self._heartbeat.client
         watch.on_replaced.append(lambda _topics: self.kafka_client.renew())
+        watch.on_rotated.append(self.kafka_client.renew)
 
     def _run(self) -> None:
         if not self._retry_until_true(self._establish_ownership, RETRY_S):

@@ -6,13 +6,14 @@ that have passed through `without_secrets`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 # Properties whose names end like this hold secrets.
 SECRET_ENDS = (".password", ".secret", ".passphrase", ".pem", ".config")
 REMOVE_QUOTES = "remove the quotes, which count as part of the value"
+TOKEN_FUNCTION = "sasl.oauthbearer.token.function"  # Quorate's own property; see `token_function.py`
 # A client gives up a silent broker only when a request times out, by default after a minute. Kafka fails over in 9 s.
 DEFAULTS = {"socket.timeout.ms": 10_000}
 
@@ -22,12 +23,27 @@ def is_quoted(value: str) -> bool:
     return len(value) > 1 and value[0] == value[-1] and value[0] in "\"'"
 
 
+class RotatingProperties(dict[str, str]):
+    """A node's properties, whose credentials `rotation.py` updates in place.
+
+    `read_again` returns a copy with the credentials that the files hold now. It raises `SettingsError`.
+    """
+
+    def __init__(self, properties: Mapping[str, str], read_again: Callable[[], dict[str, str]]) -> None:
+        super().__init__(properties)
+        self.read_again = read_again
+
+
 @dataclass(frozen=True, slots=True, repr=False)
 class KafkaAccess:
-    """Comma-separated `host:port` addresses, and properties under librdkafka's names. `str()` returns the addresses."""
+    """Comma-separated `host:port` addresses, and properties under librdkafka's names. `str()` returns the addresses.
+
+    With `rotating`, clients get its current values instead of `properties`.
+    """
 
     addresses: str
     properties: tuple[tuple[str, str], ...] = ()
+    rotating: RotatingProperties | None = field(default=None, compare=False)
 
     @classmethod
     def of(cls, kafka: KafkaAccess | str) -> KafkaAccess:
@@ -36,14 +52,15 @@ class KafkaAccess:
 
     @classmethod
     def with_properties(cls, addresses: str, properties: Mapping[str, str]) -> Self:
-        return cls(addresses, tuple(sorted(properties.items())))
+        rotating = properties if isinstance(properties, RotatingProperties) else None
+        return cls(addresses, tuple(sorted(properties.items())), rotating)
 
     def client(self, own: Mapping[str, Any]) -> dict[str, Any]:
         """Return one client's configuration. `own` has the caller's settings, which `properties` override.
 
         `kafka_properties.py` has already refused any property that could break a delivery guarantee.
         """
-        return {**DEFAULTS, **own, **dict(self.properties), "bootstrap.servers": self.addresses}
+        return {**DEFAULTS, **own, **self._current(), "bootstrap.servers": self.addresses}
 
     def consumer(self, own: Mapping[str, Any]) -> dict[str, Any]:
         """Return one consumer's configuration.
@@ -60,7 +77,10 @@ class KafkaAccess:
 
     def get(self, name: str) -> str:
         """Return a property, or "" if it is not set."""
-        return dict(self.properties).get(name, "")
+        return self._current().get(name, "")
+
+    def _current(self) -> dict[str, str]:
+        return dict(self.rotating or self.properties)
 
     @property
     def protocol(self) -> str:
@@ -77,7 +97,7 @@ class KafkaAccess:
 
     def without_secrets(self, text: str) -> str:
         """Return `text` with the values of secret properties masked."""
-        for name, value in self.properties:
+        for name, value in (*self._current().items(), *self.properties):
             if name.endswith(SECRET_ENDS) and value:
                 text = text.replace(value, "***")
         return text

@@ -9,10 +9,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, KafkaAccess, is_quoted
+from quorate.cluster.values.configuration.kafka_access import (
+    REMOVE_QUOTES,
+    TOKEN_FUNCTION,
+    KafkaAccess,
+    RotatingProperties,
+    is_quoted,
+)
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor.internal_api import UnreadableFile, read_text_file
 
@@ -23,6 +30,8 @@ NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z0-9_]+)*")
 KUBERNETES_VARIABLE = re.compile(
     r"(.+_)?(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)?)"
 )
+# The prefixes of the properties that a running node reads again.
+CREDENTIALS = ("sasl.username", "sasl.password", "sasl.oauthbearer.client.", "ssl.ca.", "ssl.certificate.", "ssl.key")
 ALIASES = {"sasl.mechanism": "sasl.mechanisms", "metadata.broker.list": "bootstrap.servers"}
 IGNORED = (  # common in generated files, but only of use to Java clients or to members of a consumer group
     "key.serializer",
@@ -82,7 +91,10 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
 
     `properties` override those in `file`, and `addresses` overrides `bootstrap.servers` in both.
     """
-    merged = overlaid(read_properties_file(file) if file is not None else {}, properties)
+    if isinstance(properties, RotatingProperties) and file is None and addresses:  # the result of an earlier call
+        return KafkaAccess.with_properties(addresses, properties)
+    of_file = read_properties_file(file) if file is not None else {}
+    merged = overlaid(of_file, properties)
     refused = [f"{name} ({why})" for name, why in REFUSED.items() if name in merged or f"{name}.file" in merged]
     if refused:
         raise SettingsError(f"Quorate sets these Kafka properties itself, so remove them: {'; '.join(refused)}")
@@ -95,7 +107,33 @@ def kafka_access(addresses: str, file: Path | None, properties: Mapping[str, str
         raise SettingsError(
             "no Kafka broker given: pass --kafka H:P[,H:P], or set `bootstrap.servers` in --kafka-config"
         )
-    return KafkaAccess.with_properties(addresses, found)
+    if TOKEN_FUNCTION in found and (
+        found.get("sasl.mechanisms") != "OAUTHBEARER" or "sasl.oauthbearer.method" in found
+    ):
+        raise SettingsError(f"{TOKEN_FUNCTION} needs sasl.mechanism=OAUTHBEARER, and no sasl.oauthbearer.method")
+    read_again = partial(_read_again, found, file, of_file, dict(properties))
+    return KafkaAccess.with_properties(addresses, RotatingProperties(found, read_again))
+
+
+def _read_again(
+    first: Mapping[str, str], file: Path | None, of_file: Mapping[str, str], properties: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the `first` properties with the credentials that the files hold now. A pipe is not read again."""
+    merged = overlaid(read_properties_file(file) if file is not None and _is_regular(file) else of_file, properties)
+    credentials = {
+        name: value
+        for name, value in merged.items()
+        if name.removesuffix(".file") in first and name.startswith(CREDENTIALS)
+        if not name.endswith(".file") or _is_regular(Path(value))
+    }
+    return {**first, **dict(_with_files_read(credentials))}
+
+
+def _is_regular(path: Path) -> bool:
+    try:
+        return path.is_file()
+    except OSError:
+        return False
 
 
 def overlaid(properties: Mapping[str, str], overrides: Mapping[str, str]) -> dict[str, str]:

@@ -62,10 +62,11 @@ class ProblemView:
 
     Attributes:
         about: "Kafka" or "disk".
-        action: The operation that fails: "connect", "find", "read", "write", "commit", "delete" or "transfer".
+        action: The operation that fails: "connect", "find", "read", "write", "commit", "delete", "transfer",
+            "rotate", "configure" or "keep".
         reason: A short code, such as the name of Kafka's error.
         sentence: The explanation and the remedy.
-        is_wrong: Whether the problem can hold up tasks. Otherwise it is a warning.
+        is_wrong: Whether the problem can hold up or lose tasks. Otherwise it is a warning.
     """
 
     about: str

@@ -29,11 +29,15 @@ pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slo
 WITHIN_S = 60.0
 
 
-def configure(kafka: str, topic: str, name: str, value: str) -> None:
+def alter(kafka: str, topic: str, name: str, value: str) -> None:
     admin = AdminClient({"bootstrap.servers": kafka})
     entry = ConfigEntry(name, value, incremental_operation=AlterConfigOpType.SET)
     [answer] = admin.incremental_alter_configs([ConfigResource("topic", topic, incremental_configs=[entry])]).values()
     answer.result(WITHIN_S)
+
+
+def configure(kafka: str, topic: str, name: str, value: str) -> None:
+    alter(kafka, topic, name, value)
     until(lambda: settings_of(kafka, topic)[name] == value, f"{name} is set")
 
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,22 +17,38 @@ from typing import Any
 import psutil
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
+from confluent_kafka.admin import (
+    AclBinding,
+    AclOperation,
+    AclPermissionType,
+    ResourcePatternType,
+    ResourceType,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialUpsertion,
+)
 
 from quorate.cluster.client.client import Client
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.access import access_check
 from quorate.cluster.kafka.access.access_check import Refusals, connect, require_rights
+from quorate.cluster.kafka.access.problems import KafkaProblems
+from quorate.cluster.kafka.access.rotation import Rotation
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, repair_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.node import Node
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
+from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import DeadFilter
+from quorate.consensus import make_node_certificate
 from tests.deleted_records import delete_below
+from tests.integration.topics import kafka_tokens
 from tests.secured_kafka import (
     GUEST,
     GUEST_PASSWORD,
@@ -42,11 +60,13 @@ from tests.secured_kafka import (
     write_properties,
 )
 from tests.timing import assert_fast_once, timed
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
 
 WITHIN_S = 20.0
 TOLD_WITHIN_S = 5.0
+NODE_WITHIN_S = 90.0
 HANDLERS = """
 from quorate import Retry, handler
 
@@ -274,3 +294,109 @@ def test_a_node_with_a_wrong_password_ends_with_one_sentence(secured: SecuredKaf
     assert ended.returncode == 2, ended.stderr
     assert f"refused to authenticate the user '{USER}'" in ended.stderr.splitlines()[-1]
     assert KEY_PASSWORD not in ended.stderr
+
+
+@contextmanager
+def running_node(properties: dict[str, str], folder: Path, prefix: str) -> Iterator[Node]:
+    (listen, api), handlers = free_addresses(2), ("tests.integration.guarantees.result_handlers",)
+    node = Node(
+        NodeSettings(
+            listen=listen,
+            api=api,
+            kafka_properties=properties,
+            prefix=prefix,
+            handlers=handlers,
+            data_dir=folder / "node",
+        )
+    )
+    try:
+        node.start()
+        until(lambda: node.view().ready, "the node is ready", NODE_WITHIN_S)
+        yield node
+    finally:
+        node.stop(0.0)
+    assert node.failure is None
+
+
+def assert_runs_task(node: Node, **options: Any) -> None:
+    [answer] = node.submit([new_task("doubled", [2], **options)], timeout_s=NODE_WITHIN_S)
+    assert answer.error is None
+
+    def has_result() -> bool:
+        return node.status([answer.key], with_result=True, timeout_s=WITHIN_S)[0].result is not None
+
+    until(has_result, "the result is read", NODE_WITHIN_S)
+
+
+def with_function(secured: SecuredKafka, name: str) -> dict[str, str]:
+    function = {"sasl.oauthbearer.token.function": f"{kafka_tokens.__name__}:{name}"}
+    return without(secured.token(""), "sasl.oauthbearer") | function
+
+
+@pytest.mark.timeout(240)
+def test_a_node_gets_its_tokens_from_a_function(secured: SecuredKafka, tmp_path: Path) -> None:
+    with running_node(with_function(secured, "in_milliseconds"), tmp_path, "function") as node:
+        assert_runs_task(node, delay_s=1.5)
+        count = len(kafka_tokens.issued)
+        until(lambda: len(kafka_tokens.issued) > count, "the token is renewed", NODE_WITHIN_S)
+
+
+@pytest.mark.parametrize(
+    ("name", "said"),
+    [
+        ("failing", r"raised PermissionError at .*kafka_tokens\.py"),
+        ("without_expiry", "must return a bearer token and its expiry"),
+        ("missing", "cannot be imported"),
+    ],
+)
+def test_a_faulty_token_function_is_named_without_its_secrets(
+    secured: SecuredKafka, name: str, said: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with pytest.raises(SettingsError, match=f"{name} {said}") as refused:
+        connect(access(with_function(secured, name)), WITHIN_S)
+    assert "hunter2" not in f"{refused.value} {caplog.text}"
+
+
+def test_a_changed_certificate_is_adopted_only_once_kafka_accepts_it(secured: SecuredKafka, tmp_path: Path) -> None:
+    properties = without(secured.mutual(), "ssl.key.password")
+    files = {"ssl.certificate.location": tmp_path / "tls.crt", "ssl.key.location": tmp_path / "tls.key"}
+    first, second = (make_node_certificate(secured.folder, f"127.0.0.1:{port}") for port in (3, 4))
+    shutil.copy(first.certificate, tmp_path / "tls.crt")
+    shutil.copy(first.key, tmp_path / "tls.key")
+    reached, renewals = access(properties | {name: str(path) for name, path in files.items()}), list[bool]()
+    rotation = Rotation(reached, KafkaProblems(reached))
+    rotation.on_rotated.append(lambda: renewals.append(True))
+
+    rotation.check("any")
+    shutil.copy(second.certificate, tmp_path / "tls.crt")
+    rotation.check("any")
+    assert not renewals, "the key does not match the certificate yet"
+    shutil.copy(second.key, tmp_path / "tls.key")
+    until(lambda: rotation.check("any") or renewals, "the new files are adopted", NODE_WITHIN_S)
+    rotation.check("any")
+    assert renewals == [True]
+
+
+@pytest.mark.timeout(300)
+def test_a_refused_node_is_unready_until_its_password_file_is_updated(secured: SecuredKafka, tmp_path: Path) -> None:
+    def set_password(password: str) -> None:
+        info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
+        change = UserScramCredentialUpsertion(USER, info, password.encode())
+        [done] = secured.admin.alter_user_scram_credentials([change]).values()
+        done.result(NODE_WITHIN_S)
+
+    file = tmp_path / "password"
+    file.write_text(PASSWORD)
+    properties = without(secured.scram(bits=256), "sasl.password") | {"sasl.password.file": str(file)}
+    with running_node(properties, tmp_path, "rotated") as node:
+        set_password("second")
+        try:
+            secured.broker.kill()  # open connections would keep working
+            secured.broker.start(NODE_WITHIN_S)
+            until(lambda: "refused to authenticate" in node.why_not_ready(), "the node is unready", NODE_WITHIN_S)
+
+            file.write_text("second")
+            until(lambda: not node.why_not_ready(), "the node is ready", NODE_WITHIN_S)
+            assert_runs_task(node)
+        finally:
+            set_password(PASSWORD)

@@ -16,6 +16,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from quorate import Client
+from quorate.cluster.kafka.access.problems import KafkaProblems
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, repair_topics, set_retention
 from quorate.cluster.kafka.topics.topic_rules import KEPT_FOREVER
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
@@ -23,6 +24,7 @@ from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import kafka_jars
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.node.topics.topic_review import TopicReview
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics, require_safe_topics
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.log.topics import delay_topics, keyed_topics
@@ -110,6 +112,12 @@ def test_a_node_does_not_run_where_queued_tasks_would_expire(managed: DevBroker,
     settings = NodeSettings(listen="127.0.0.1:1", kafka=managed.bootstrap, data_dir=tmp_path, prefix="expiring")
     with pytest.raises(UnsafeTopics):
         adjust_topics(settings, lambda: 1, threading.Event())
+    # A node that is already running reports it
+    problems = KafkaProblems(managed.bootstrap)
+    assert TopicReview(settings, problems).review()
+    [problem] = problems.current()
+    assert (problem.reason, problem.is_wrong) == ("UNSAFE_SETTINGS", True)
+    assert "retention.ms=604800000 can lose tasks" in problem.sentence
 
 
 def test_the_check_at_startup_changes_no_topic(managed: DevBroker, tmp_path: Path) -> None:

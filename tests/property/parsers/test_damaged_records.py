@@ -24,6 +24,7 @@ from quorate.cluster.values.errors import QuorateError, RecordError
 from quorate.cluster.values.formats import checkpoint, envelope, log_record
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.delayed_record import decode_delayed
+from quorate.cluster.values.formats.deletion_record import decode_deletions, summary
 from quorate.cluster.values.formats.owner_record import owner_of
 from quorate.executor.retries import MISFIT
 from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
@@ -113,6 +114,11 @@ def read_owner(value: bytes) -> object:
     return owner and owner.loss and owner.loss.had_ended(1)
 
 
+def read_deletions(value: bytes) -> object:
+    deletions = decode_deletions(value)
+    return deletions and summary(deletions)
+
+
 def read_news(status: bytes) -> object:
     return decode_news(status) != NodeNews()
 
@@ -134,6 +140,7 @@ FORMATS = {
     ),
     "settlement": Format({"settled": "retry", "place": "0:1", "who": "w", "at_ms": 1, "new_key": 2}, PLAIN, read_dead),
     "owner": Format(OWNER, PLAIN, read_owner),
+    "deletions": Format({"deleted": [["q.tasks", 0, 7, 3, 5, 1_700_000_000_000, 9]]}, PLAIN, read_deletions),
     "offers": Format(["Offers", [[QUEUE, 3]]], PLAIN, decode_message),
     "ask": Format(["Ask", 1, QUEUE, 3], PLAIN, decode_message),
     "loan": Format(["Loan", 1, 2, "t", 0, [4], [b"key"], [ENVELOPE], 0, 9], PLAIN, decode_message),

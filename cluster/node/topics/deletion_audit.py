@@ -1,0 +1,171 @@
+"""Notices that Kafka has deleted unfinished tasks, and records that in the owner topic (`deletion_record.py`).
+
+An *audit* compares the first offset of each task and delay partition with its committed offset. A voter audits
+periodically, and once before it reads any task, because reading moves the committed offset past the deleted records.
+A running node moves it too, so the task topic is also compared with the commits that the previous audit saw.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+
+from quorate.cluster.clocks import polling, wall_clock_ms
+from quorate.cluster.kafka.access.problems import Action
+from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
+from quorate.cluster.kafka.queries.partition_bounds import BoundsReader, stamped_commits
+from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.heartbeat import PARTITION
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.formats.deletion_record import (
+    ERROR_MS,
+    REPORTED_MS,
+    Deletion,
+    decode_deletions,
+    encode_deletions,
+    summary,
+    unrecorded,
+)
+from quorate.cluster.values.log.records import PartitionId, Span
+from quorate.cluster.values.log.topics import delay_group, delay_topics, owner_topic, tasks_topic
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.views import ProblemView
+from quorate.consensus import KeyService
+
+AUDIT_EVERY_S = 30.0
+COMPARABLE_S = 300.0  # an earlier audit is used for this long, which is half the time that nodes keep finished records
+REQUEST_TIMEOUT_S = 5.0
+FIRST_TRIES = 2
+IDENTITY_POLL_S = 0.05
+DELETIONS_MAX = 10_000  # in memory; the oldest are dropped
+ADVICE = (
+    "check the topics' retention with `quorate topics`, and submit the lost tasks again; see docs/operate/topics.md"
+)
+
+_log = logging.getLogger(__name__)
+
+
+class DeletionAudit:
+    """Audits the topics, and knows the deletions that any node has recorded. Thread-safe.
+
+    `producer` must use `acks=all`. `monitor` is a consumer that the node keeps open anyway.
+    """
+
+    def __init__(
+        self,
+        settings: NodeSettings,
+        ledger: KeyService,
+        producer: TaskProducer,
+        monitor: SharedConsumer,
+        watch: TopicWatch,
+    ) -> None:
+        self._ledger, self._producer, self._watch = ledger, producer, watch
+        self._kafka, self._node, prefix = settings.kafka_access, settings.listen, settings.prefix
+        self._tasks, self._owner_topic = tasks_topic(prefix), owner_topic(prefix)
+        self._groups = {self._tasks: self._tasks} | dict.fromkeys(delay_topics(prefix), delay_group(prefix))
+        self._bounds = BoundsReader(self._kafka, [*self._groups, self._owner_topic], monitor)
+        self._deletions: Sequence[Deletion] = ()  # copied on write
+        self._unwritten: list[Deletion] = []
+        self._read_up_to = 0  # in the owner topic
+        self._identities = watch.identities
+        # As of the last audit, each partition's committed offset, or its first offset if it had no commit.
+        self._finished_below: dict[PartitionId, int] = {}
+        self._audited_at, self._due_at, self._lock = -math.inf, math.inf, threading.Lock()
+
+    def audit_before_reading(self) -> None:
+        """Make the first audit. The node goes on if that fails, because running tasks matters more."""
+        for _ in polling(REQUEST_TIMEOUT_S, IDENTITY_POLL_S):
+            if self._tasks in self._watch.identities:
+                break
+        for _ in range(FIRST_TRIES):
+            if self._try_audit():
+                return
+
+    def audit_if_due(self) -> None:
+        if time.monotonic() >= self._due_at:
+            self._try_audit()
+
+    def problems(self) -> list[ProblemView]:
+        """Return the recent deletions as one problem, if there are any."""
+        now_ms = wall_clock_ms()
+        if not (recent := [one for one in self._deletions if now_ms < one.at_ms + REPORTED_MS]):
+            return []
+        is_new, sentence = any(now_ms < one.at_ms + ERROR_MS for one in recent), f"{summary(recent)}: {ADVICE}"
+        return [
+            ProblemView(
+                about="Kafka", action=Action.KEEP.value, reason="TASKS_DELETED", sentence=sentence, is_wrong=is_new
+            )
+        ]
+
+    def since_key(self, key: int) -> list[Deletion]:
+        """Return the deletions that were noticed after this task ID was issued."""
+        return [one for one in self._deletions if key < one.keys_below]
+
+    def _try_audit(self) -> bool:
+        with self._lock:
+            try:
+                self._audit()
+            except Unavailable as error:
+                _log.info("topics_not_audited why=%s", error)
+                return False
+            finally:
+                self._due_at = time.monotonic() + AUDIT_EVERY_S
+            return True
+
+    def _audit(self) -> None:
+        started_at = time.monotonic()
+        if (identities := self._watch.identities) != self._identities:  # a topic may have been replaced
+            self._identities, self._finished_below, self._read_up_to = identities, {}, 0
+        # The commits of a topic without a known identity may be those of an earlier topic.
+        bounds = {one: span for one, span in self._bounds.read(REQUEST_TIMEOUT_S).items() if one[0] in identities}
+        owner_records = bounds.pop((self._owner_topic, PARTITION), None)  # an ACL may hide the topic
+        found = self._find(bounds) if self._node in self._ledger.members() else []
+        self._audited_at = started_at
+        if owner_records is not None and owner_records.stop != self._read_up_to:
+            with suppress(Unavailable):
+                self._read_records()
+        if new := unrecorded(self._deletions, found):
+            _log.error("tasks_deleted_by_kafka why=%s do=%s", summary(new), ADVICE)
+            self._deletions = [*self._deletions, *new][-DELETIONS_MAX:]
+            self._unwritten = [*self._unwritten, *new][-DELETIONS_MAX:]
+        if self._unwritten and owner_records is not None:
+            record = self._owner_topic, b"", encode_deletions(self._unwritten)
+            if self._producer.produce_many([record], timeout_s=REQUEST_TIMEOUT_S, partition=PARTITION) == [None]:
+                self._unwritten = []
+
+    def _find(self, bounds: dict[PartitionId, Span]) -> list[Deletion]:
+        """Return the uncommitted offsets below `bounds`, which must have been read before the commits are."""
+        before = self._finished_below if time.monotonic() < self._audited_at + COMPARABLE_S else {}
+        # A partition that was committed up to its end needs no request. An idle cluster thus opens no client.
+        active = [one for one, span in bounds.items() if span.stop != before.get(one, 0)]
+        stamps = {topic: identity.stamp for topic, identity in self._identities.items()}
+        commits: dict[PartitionId, int] = {}
+        for group in {self._groups[topic] for topic, _ in active}:
+            partitions = [one for one in active if self._groups[one[0]] == group]
+            commits |= stamped_commits(self._kafka, group, partitions, stamps, REQUEST_TIMEOUT_S)
+        found, finished_below = [], {one: span.stop for one, span in bounds.items()}
+        for one in active:
+            (topic, number), begin = one, bounds[one].first
+            # Without a commit, which Kafka may have expired, only a change since the last audit shows a deletion.
+            first = commits.get(one, before.get(one, begin))
+            finished_below[one] = commits.get(one, begin)
+            if topic == self._tasks:  # before version 0.6, nodes delete the finished records of a tier immediately
+                first = min(first, before.get(one, first))
+            if first < begin:
+                stamp, keys_below = stamps.get(topic) or 0, self._ledger.high_water()
+                found.append(Deletion(topic, number, stamp, first, begin, wall_clock_ms(), keys_below))
+        self._finished_below = finished_below
+        return found
+
+    def _read_records(self) -> None:
+        with TopicSlice(self._kafka, self._owner_topic, timeout_s=REQUEST_TIMEOUT_S) as topic:
+            records = topic.records("", {PARTITION: self._read_up_to})
+            recorded = [one for record in records for one in decode_deletions(record.value)]
+            self._deletions = [*self._deletions, *unrecorded(self._deletions, recorded)][-DELETIONS_MAX:]
+            self._read_up_to = topic.ends.get(PARTITION, (0, 0))[1]
