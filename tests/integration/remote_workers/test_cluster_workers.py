@@ -92,10 +92,12 @@ def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Cl
         patch.setenv("QUORATE_WORKERS_LISTEN", address)
         patch.setenv("QUORATE_WORKERS_TOKEN", TOKEN)
         harness = ClusterHarness(tmp_path_factory.mktemp("workers"), kafka, address)
-    harness.start_worker()
-    await_that(lambda: "once" in harness.client.nodes()[0].handlers, "no worker came")
-    yield harness
-    harness.close()
+    try:
+        harness.start_worker()
+        await_that(lambda: "once" in harness.client.nodes()[0].handlers, "no worker came", WITHIN_S)
+        yield harness
+    finally:
+        harness.close()
 
 
 def test_a_task_runs_in_a_remote_worker_and_its_result_comes_back(harness: ClusterHarness) -> None:
