@@ -42,6 +42,7 @@ from quorate.cluster.values.views import (
     RunningView,
     SourceView,
 )
+from quorate.consensus import KeyService
 from quorate.executor import ExecutorStatistics
 
 RUNNING_MAX = 20  # running tasks that are listed individually
@@ -135,7 +136,7 @@ class NodeViews:
             certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
             drain=self.drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
-            problems=(*_disk_problems(self.context.ledger.disk_full), *self.problems()),
+            problems=(*_ledger_problems(self.context.ledger), *self.problems()),
             start_errors=tuple(
                 f"{each.source.name}: {error}"
                 for each in self.context.executor.sources()
@@ -261,10 +262,12 @@ class NodeViews:
         )
 
 
-def _disk_problems(disk_full: str) -> list[ProblemView]:
-    if not disk_full:
-        return []
-    return [ProblemView(about="disk", action="write", reason="FULL", sentence=disk_full, is_wrong=True)]
+def _ledger_problems(ledger: KeyService) -> list[ProblemView]:
+    possible = (
+        ProblemView(about="disk", action="write", reason="FULL", sentence=ledger.disk_full, is_wrong=True),
+        ProblemView(about="cluster", action="connect", reason="DISAGREE", sentence=ledger.disagreement, is_wrong=True),
+    )
+    return [problem for problem in possible if problem.sentence]
 
 
 def _view(view_class: type[View], source: Any, **overrides: Any) -> View:

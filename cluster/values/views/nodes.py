@@ -58,10 +58,10 @@ class PeerView:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProblemView:
-    """A lasting problem that a node has with Kafka or with its disk.
+    """A lasting problem that a node has with Kafka, its disk or another node.
 
     Attributes:
-        about: "Kafka" or "disk".
+        about: "Kafka", "disk" or "cluster".
         action: The operation that fails: "connect", "find", "read", "write", "commit", "delete", "transfer",
             "rotate", "configure" or "keep".
         reason: A short code, such as the name of Kafka's error.

@@ -17,6 +17,8 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.monitoring.health import health
+from quorate.consensus import ConsensusError, KeyService, TlsFiles
 from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
@@ -161,3 +163,26 @@ def test_non_voting_nodes_are_promoted_and_can_replace_a_lost_voter(nodes: Nodes
     assert [one["node"] for one in members if not one["without_vote"]] == left
     with Client(nodes.apis[fourth]) as client:
         client.submit("count_syntax", __file__, str(nodes.folder / "effects.db")).wait(WITHIN_S)
+
+
+def test_status_reports_a_connected_node_of_another_cluster(nodes: Nodes) -> None:
+    # Given a node, and a key service that has founded its own group under the same name
+    first, foreign = free_addresses(2)
+    tls = nodes.folder / "tls"
+    quorate("certs", "ca", "--dir", str(tls))
+    for listen in (first, foreign):
+        quorate("certs", "node", listen, "--dir", str(tls))
+    nodes.start(first, "--peers", first)
+    nodes.await_ready(first)
+    with (
+        KeyService(foreign, [], nodes.folder / "foreign", tls=TlsFiles.of_node(tls, foreign)) as keys,
+        Client(nodes.apis[first]) as client,
+    ):
+
+        def report_after_adding() -> str:
+            with pytest.raises(ConsensusError):
+                keys.add_member(first, timeout_s=0.5)
+            found = health(client.nodes())
+            return "" if found.is_well else "\n".join(found.sentences)
+
+        until(lambda: f"cluster: {foreign} belongs to cluster" in report_after_adding())
