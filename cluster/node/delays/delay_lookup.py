@@ -28,6 +28,7 @@ from typing import NamedTuple
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from quorate.cluster.clocks import seconds_left
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
@@ -88,7 +89,10 @@ class DelayLookup:
         watch: TopicWatch | None = None,
     ) -> None:
         self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
-        self._is_replaced, self._follower = is_replaced, TopicFollower(watch or TopicWatch(kafka), self._topics)
+        watch = watch or TopicWatch(kafka)
+        self._is_replaced, self._follower = is_replaced, TopicFollower(watch, self._topics)
+        self._is_rotated = threading.Event()  # the clients must be replaced, to use new credentials
+        watch.on_rotated.append(self._is_rotated.set)
         self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None  # a client that reads the end offsets of the tiers
         self._consumer: Consumer | None = None  # open only while lookups arrive
@@ -150,7 +154,8 @@ class DelayLookup:
             self._read_lock.release()
 
     def _follow_topics(self) -> None:
-        if self._follower.take_replaced():
+        if self._follower.take_replaced() or self._is_rotated.is_set():
+            self._is_rotated.clear()
             self._forget()
 
     def _forget(self) -> None:
@@ -208,7 +213,7 @@ class DelayLookup:
     def _new_consumer(self, deadline: float) -> Consumer:
         consumer = span_consumer(self._kafka, group=self._group, saves_memory=True)
         # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
-        consumer.list_topics(timeout=seconds_left(deadline))
+        topic_metadata(consumer, self._topics, seconds_left(deadline), self._kafka)
         return consumer
 
     def _unindexed_spans(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:

@@ -23,6 +23,7 @@ partition N of every tier. When a grant is marked as leaving, the thread hands t
 from __future__ import annotations
 
 import logging
+import threading
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
@@ -33,6 +34,7 @@ from confluent_kafka import Message
 
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.truncation import TruncationDetector
+from quorate.cluster.kafka.topics.completed_records import CompletedRecords
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer, record_position
@@ -124,6 +126,8 @@ class Delayer:
         self._ledger, self._lane_for = context.ledger, context.labels.lane_for
         self._sink, self._flushes, self._wall_s = sink, flushes, wall_s
         self._watch = watch = watch or TopicWatch(kafka)
+        self._is_rotated = threading.Event()  # the consumer must be replaced, to use new credentials
+        watch.on_rotated.append(self._is_rotated.set)
         self._new_consumer = partial(TierConsumer, kafka, prefix, context.settings.name, watch)
         self._consumer, self._deleter = self._new_consumer(), RecordDeleter(kafka, watch.problems)
         self._tier_delays = delay_topics(prefix)
@@ -158,6 +162,7 @@ class Delayer:
         self._assignment_count = 0
         self._pending_commit: _PendingCommit | None = None
         self._to_delete: dict[PartitionId, int] = {}  # committed offsets, below which Kafka may delete the records
+        self._completed = CompletedRecords()
         self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
         self._thread = WatchedThread("delay", self._run, context.failed)
         self.start, self.stop = self._thread.start, self._thread.stop
@@ -199,7 +204,7 @@ class Delayer:
     def _run(self) -> None:
         try:
             while not self._thread.stopping.is_set():
-                if self._consumer.follower.take_replaced():
+                if self._consumer.follower.take_replaced() or self._is_rotated.is_set():
                     self._start_over()
                 if self._consumer.refresh_counts() or self._new_grants != self._grants:
                     self._apply_grants(self._new_grants)
@@ -213,12 +218,14 @@ class Delayer:
             self._consumer.close()
 
     def _start_over(self) -> None:
-        """Drop all partitions because a tier was replaced. A new consumer then reads them as a new owner would."""
+        """Drop all partitions because of a replaced tier or new credentials, and read them as a new owner would."""
+        is_rotated = self._is_rotated.is_set()
+        self._is_rotated.clear()
         for number in self._grants:
             self._drop_partitions(number)
         self._to_delete, self._interrupted = {}, {(number, grant.epoch) for number, grant in self._grants.items()}
         self._consumer.errors.clear()
-        self._consumer.close()
+        (self._consumer.retire if is_rotated else self._consumer.close)()
         self._consumer = self._new_consumer()
 
     def _apply_grants(self, grants: Mapping[int, Grant]) -> None:
@@ -257,6 +264,7 @@ class Delayer:
             self._consumer.unassign(partitions)
         for partition in partitions:
             self._truncation.forget(partition)
+            self._forget_commit(partition)
             self._delay_flow.revoked(self._partitions.pop(partition))  # forgets the partition's waiting tasks
         for origin in self._offered.drop(number):
             self._sink.revoked(origin)
@@ -301,9 +309,21 @@ class Delayer:
             self._finish_handovers(now)
         if now >= self._next_delete:
             self._next_delete = now + DELETE_EVERY_S
-            if self._to_delete and self._consumer.follower.verify(VERIFY_TIMEOUT_S):
-                self._deleter.delete_below(self._to_delete)
-                self._to_delete = {}
+            self._delete_finished(now)
+
+    def _delete_finished(self, now: float) -> None:
+        """Delete the records that were committed minutes ago, so that `deletion_audit.py` sees no lost tasks in them."""
+        unconfirmed = self._consumer.unconfirmed()
+        current = {each: offset for each, offset in self._to_delete.items() if each[1] not in unconfirmed}
+        deletable = {
+            each: offset for each, offset in self._completed.committed(current, now).items() if each in current
+        }
+        if deletable and self._consumer.follower.verify(VERIFY_TIMEOUT_S):
+            self._deleter.delete_below(deletable)
+
+    def _forget_commit(self, partition: PartitionId) -> None:
+        if self._to_delete.pop(partition, None) is not None:
+            self._completed.forget()
 
     def _read_messages(self, messages: Sequence[Message]) -> None:
         """Pass the records to `DelayFlow` by partition.
@@ -321,7 +341,7 @@ class Delayer:
                 former = self._partitions[partition]
                 # The records collected so far were read before the truncation, so they belong to the former assignment.
                 self._execute(self._delay_flow.read(former, groups.pop(partition, []), self._now_ms()))
-                self._to_delete.pop(partition, None)
+                self._forget_commit(partition)
                 self._delay_flow.truncated(former, self._new_assignment(partition), self._now_ms())
             record = TierRecord(offset, message.timestamp()[1], message.key(), message.value())
             groups.setdefault(partition, []).append(record)

@@ -19,17 +19,22 @@ import logging
 import math
 import time
 from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import partial
 
 from confluent_kafka import OFFSET_BEGINNING, KafkaError, KafkaException, Message, TopicPartition
 
 from quorate.cluster.kafka.access.problems import Action
-from quorate.cluster.kafka.consuming.consumers import assigned_consumer
+from quorate.cluster.kafka.access.topic_metadata import topic_metadata
+from quorate.cluster.kafka.consuming.consumers import assigned_consumer, retire
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.opening import epoch_of
 from quorate.cluster.kafka.consuming.reader_errors import TRANSIENT, ReaderErrors
 from quorate.cluster.kafka.consuming.resume_check import ResumeCheck
+from quorate.cluster.kafka.queries.lag import offsets_at
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.commit_stamp import is_for_another_topic, stamped_metadata
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import delay_group, delay_topics
@@ -40,7 +45,7 @@ KAFKA_TIMEOUT_MAX_S = 8.0  # each failed request doubles the timeout of the next
 REFRESH_EVERY_S = 60.0  # how often partitions are counted, since an operator may add partitions
 RETRY_S = 0.5
 COMMIT_TIMEOUT_S = 10.0  # after this, a commit counts as lost
-RENEW_EVERY_S = 600.0
+RENEW_EVERY_S = 120.0  # this also repairs a late commit of a former owner, before its records are deleted
 WARN_EVERY_S = 60.0
 PROPERTIES = {
     "auto.offset.reset": "earliest",  # a reset may be silent, because `Delayer` detects a truncated log itself
@@ -71,7 +76,7 @@ class TierConsumer:
         self.follower = TopicFollower(watch, delay_topics(prefix))
         overrides = {"client.id": name, "on_commit": self._on_commit, "throttle_cb": self._problems.throttled}
         self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | overrides)
-        self._topics = list(delay_topics(prefix))
+        self._kafka, self._topics = kafka, list(delay_topics(prefix))
         # Uses the first record of each newly assigned partition to check whether the log was truncated since the
         # offset was committed, and rewinds the partition if so.
         self._resume_check = ResumeCheck(self._consumer)
@@ -88,14 +93,14 @@ class TierConsumer:
         self._warn_at = 0.0  # log a failed commit
         self._renew_at = time.monotonic() + RENEW_EVERY_S  # commit all offsets again
         self._open_at = 0.0  # call `_open`
-        self.close = self._consumer.close
+        self.close, self.retire = self._consumer.close, partial(retire, self._consumer, kafka)
 
     def refresh_counts(self) -> bool:
         """Refresh `counts` if that is due, and return whether they changed."""
         if time.monotonic() < self._refresh_at:
             return False
         try:
-            found = self._consumer.list_topics(timeout=self._list_timeout_s).topics
+            found = topic_metadata(self._consumer, self._topics, self._list_timeout_s, self._kafka).topics
         except KafkaException:
             found = {}
         self._list_timeout_s = KAFKA_TIMEOUT_S if found else min(2 * self._list_timeout_s, KAFKA_TIMEOUT_MAX_S)
@@ -122,6 +127,9 @@ class TierConsumer:
             self._open_at = time.monotonic() + self._open_timeout_s
             self._open_timeout_s = min(2 * self._open_timeout_s, KAFKA_TIMEOUT_MAX_S)
             return self.errors.add(error.args[0])
+        begins: dict[PartitionId, int] = {}
+        with suppress(KafkaException, Unavailable):  # this also finds the leaders, so that reading starts immediately
+            begins = offsets_at(self._consumer, list(self._unopened), OFFSET_BEGINNING, KAFKA_TIMEOUT_S)
         starts = []
         for commit in commits:
             partition = commit.topic, commit.partition
@@ -131,6 +139,8 @@ class TierConsumer:
             self._unopened.remove(partition)
             if commit.offset < 0:
                 starts.append(TopicPartition(*partition, OFFSET_BEGINNING))
+                if partition in begins:  # without a commit, a deletion could not be noticed (`deletion_audit.py`)
+                    self.store(partition, begins[partition], UNKNOWN)
             elif is_for_another_topic(commit.metadata, self.follower.stamp(commit.topic)):
                 _log.warning("commit_ignored topic=%s partition=%d committed=%d", *partition, commit.offset)
                 starts.append(TopicPartition(*partition, OFFSET_BEGINNING))

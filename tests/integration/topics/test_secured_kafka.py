@@ -397,6 +397,6 @@ def test_a_refused_node_is_unready_until_its_password_file_is_updated(secured: S
 
             file.write_text("second")
             until(lambda: not node.why_not_ready(), "the node is ready", NODE_WITHIN_S)
-            assert_runs_task(node)
+            assert_runs_task(node, delay_s=1.5)
         finally:
             set_password(PASSWORD)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.unit.architecture.source_tree import FILES, ROOT, libraries
@@ -53,3 +55,9 @@ def test_every_consumer_gets_the_pinned_group_protocol() -> None:
     calls = [line for file in FILES for line in (ROOT / file).read_text().splitlines() if " Consumer(" in line]
     assert calls
     assert [line for line in calls if ".consumer(" not in line] == []
+
+
+def test_no_request_lists_all_topics_of_a_shared_kafka() -> None:
+    without_topic = re.compile(r"\.list_topics\(\s*(\)|timeout=|None)")
+    listing = [file for file in FILES if without_topic.search((ROOT / file).read_text())]
+    assert listing == ["cluster/kafka/access/mock_broker.py"]  # the demo's own broker
