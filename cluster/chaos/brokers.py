@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import random
 import signal
+import subprocess
 import time
 from collections.abc import Sequence
 from functools import partial
@@ -17,6 +18,7 @@ from pathlib import Path
 import psutil
 
 from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 from quorate.cluster.local.processes import send_signal
 
 START_S = 180.0  # a broker shares the cores with the other brokers, the nodes and the workload
@@ -27,6 +29,7 @@ MULTI_BROKER_PROPERTIES = {
     # that are unknown to the checks after the run.
     "auto.leader.rebalance.enable": "false",
 }
+QUOTA = "producer_byte_rate"
 UNREPLICATED_S = 0.5  # how long a broker runs alone before it is killed; shorter than the controller's broker timeout
 
 
@@ -41,6 +44,7 @@ class Brokers:
         self._others = [new(folder / f"broker{number}", joins=self._first) for number in range(2, count + 1)]
         self._all = [self._first, *self._others]
         self._silent: list[DevBroker] = []
+        self._quota_bytes_s: int | None = None
 
     @property
     def bootstrap(self) -> str:
@@ -64,6 +68,20 @@ class Brokers:
 
     def signal_first(self, signum: signal.Signals) -> None:
         _signal(self._first, signum)
+
+    def set_quota(self, bytes_s: int | None) -> None:
+        """Limit the bytes per second that all clients may write, or remove the limit. Raises `BrokerError`."""
+        if bytes_s == self._quota_bytes_s:
+            return
+        # Kafka's Python client cannot change quotas.
+        tool = [str(find_java()), "-XX:TieredStopAtLevel=1", "-cp", f"{kafka_jars()}/*", "kafka.admin.ConfigCommand"]
+        change = ["--add-config", f"{QUOTA}={bytes_s}"] if bytes_s else ["--delete-config", QUOTA]
+        options = ["--bootstrap-server", self.bootstrap, "--alter", "--client-defaults", *change]
+        try:
+            subprocess.run([*tool, *options], check=True, capture_output=True, text=True, timeout=START_S)
+        except subprocess.SubprocessError as error:
+            raise BrokerError(f"the quota could not be changed: {getattr(error, 'stderr', None) or error}") from None
+        self._quota_bytes_s = bytes_s
 
     def silence_one(self) -> None:
         """Freeze a broker other than the controller."""

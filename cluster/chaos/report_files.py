@@ -1,6 +1,6 @@
 """Writes the report of a chaos run, with everything needed to investigate and repeat it.
 
-The report starts at `report.html`. `run.json` has the seed, the planned and the injected faults, and the verdict.
+The report starts at `report.html`. `run.json` has the seed, the planned and the injected faults, the calls and the verdict.
 `nodes.log` merges the logs of all nodes and the faults by time. `submits.jsonl`, `effects.log` and `accounts.sqlite`
 are written during the run.
 """
@@ -33,6 +33,7 @@ def write_report(folder: Path, result: RunResult) -> Path:
         "plan": [asdict(fault) for fault in run_config.plan()],
         "started_s": history.started_s,
         "faults": [asdict(fault) for fault in history.faults],
+        "calls": [asdict(call) for call in history.calls],
         "explained": history.explanations,
     }
     (folder / "run.json").write_text(json.dumps(run, indent=1) + "\n", encoding="utf-8")

@@ -12,6 +12,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from typing import Any
 
+from quorate.cluster.chaos.checking.availability import CANCEL, covered_calls
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.history import History
 from quorate.cluster.chaos.checking.invariants import check_invariants, title_of
@@ -44,6 +45,8 @@ class RunResult:
     def as_json(self) -> dict[str, Any]:
         """Return the object that `--json` prints."""
         recovery_s = recovery_times(self.history)
+        covered = covered_calls(self.history)
+        slowest_s = max((call.took_s for call in covered if call.name != CANCEL), default=0.0)
         return {
             "kept": self.has_passed,  # whether the cluster kept all its guarantees
             "seed": self.run_config.seed,
@@ -59,6 +62,7 @@ class RunResult:
             "offset_samples": len(self.history.offset_samples),
             "released_backlog": count_released_backlog(self.history),
             "dead_retries": self.history.dead_retries,
+            "calls": {"made": len(self.history.calls), "covered": len(covered), "slowest_s": round(slowest_s, 3)},
             "recovery_p50_s": round(statistics.median(recovery_s), 3) if recovery_s else None,
             "recovery_longest_s": round(max(recovery_s), 3) if recovery_s else None,
             "broken": {
@@ -86,6 +90,11 @@ class RunResult:
         lines += [
             f"maintenance during {count} of the faults: {action}" for action, count in values["maintenance"].items()
         ]
+        if (calls := values["calls"])["covered"]:
+            lines.append(
+                f"calls: {calls['made']}, of which {calls['covered']} were checked because at most one machine was "
+                f"lost; the slowest of those took {calls['slowest_s']:.1f} s"
+            )
         if values["released_backlog"]:
             lines.append(f"backlog: {values['released_backlog']} rate-limited tasks waited until the faults were over")
         if values["dead_retries"]:

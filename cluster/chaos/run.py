@@ -4,7 +4,7 @@
 
 1. Start Kafka brokers and nodes in a directory of their own, on loopback. A `Sandbox` gives the faults access to them.
 2. Submit tasks at a steady rate. Each task leaves its effect: a line in `effects.log`, or a transfer between accounts
-   in a test database, the *bank*.
+   in a test database, the *bank*. Further clients, the *callers*, make every kind of call through the faulty network.
 3. Inject the planned faults, one at a time. During some of them, an operator action such as a rolling restart runs
    too, which is called *maintenance*.
 4. Wait for the cluster to recover and finish its tasks, and stop it.
@@ -33,9 +33,10 @@ from quorate.cluster.chaos.injection.faults import FailOver, Fault, SetClock, Ta
 from quorate.cluster.chaos.injection.kinds import KINDS, MULTI_BROKER_KINDS
 from quorate.cluster.chaos.injection.machines import SimulatedMachines
 from quorate.cluster.chaos.injection.maintenance import maintain
-from quorate.cluster.chaos.injection.network import PROXY_HOST, Network
+from quorate.cluster.chaos.injection.network import PROXY_HOST, Network, proxy_address
 from quorate.cluster.chaos.injection.plan import PlannedFault, Target, plan_faults
 from quorate.cluster.chaos.load.bank import OPENING_CENTS, create_sqlite_bank, open_bank, read_bank, without_password
+from quorate.cluster.chaos.load.callers import Callers
 from quorate.cluster.chaos.load.dead_retries import DeadRetries
 from quorate.cluster.chaos.load.limits_and_schedule import add_limits_and_schedule
 from quorate.cluster.chaos.load.orders import Orders
@@ -54,6 +55,7 @@ from quorate.cluster.chaos.recovery import CLIENT_TIMEOUT_S, POLL_S, await_recov
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.chaos.user_config import DEFAULTS, environment_of
 from quorate.cluster.client.client import Client
+from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
@@ -171,7 +173,11 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         dead_retries = DeadRetries(sandbox.addresses)
         dead_retries.start()
         cleanup.callback(dead_retries.stop)
+        callers = Callers(list(map(proxy_address, sandbox.addresses.split(","))), run_config.seed, sandbox.views)
+        cleanup.callback(callers.stop)
+        callers.start()
         faults = _inject_faults(run_config, sandbox, submitter, progress)
+        callers.stop()
         progress("fault injection is complete; waiting for all tasks to finish")
         history = await_recovery(sandbox, submitter, dead_retries, faults, effects)
     return replace(
@@ -180,6 +186,9 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         effects=read_effects(effects),
         leaks=[*history.leaks, *leftover_processes(folder)],
         offset_samples=offsets.samples,
+        calls=callers.calls,
+        nodes=frozenset(sandbox.names),
+        node_samples=callers.samples,
     )
 
 
@@ -195,6 +204,7 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     remote_workers = RemoteWorkers(names, folder)
     workers = run_config.settings.workers or 1
     special_node = names[-1]  # the only node with the handler `chaos_special`
+    submit_ports = dict(zip(names, free_ports(len(names)), strict=True))  # fixed, so that they can have proxies
     cluster = LocalCluster(
         folder,
         run_config.nodes,
@@ -211,12 +221,14 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
             **machines.environment(name),
             **remote_workers.environment(name),
             **environment_of(run_config.settings),
+            "QUORATE_SUBMIT_PORT": str(submit_ports[name]),
             SPECIAL_VARIABLE: "1" if name == special_node else "",
         },
     )
     nodes = cluster.plan()["nodes"]
     peers = {node["name"]: node["peer"] for node in nodes}
-    network = cleanup.enter_context(Network(peers, dict(zip(peers, kafka, strict=True))))
+    apis = {node["name"]: [proxy_address(node["api"]), f"{PROXY_HOST}:{submit_ports[node['name']]}"] for node in nodes}
+    network = cleanup.enter_context(Network(peers, dict(zip(peers, kafka, strict=True)), apis))
     cleanup.callback(brokers.stop)
     brokers.start()
     cleanup.callback(remote_workers.close)
@@ -224,7 +236,9 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     cluster.up()
     orders = Orders(",".join(node["api"] for node in nodes), folder, effects)
     cleanup.callback(orders.close)
-    sandbox = Sandbox(cluster, brokers, network, machines, orders, run_config.settings.grace_s)
+    sandbox = Sandbox(
+        cluster, brokers, network, machines, orders, run_config.settings.grace_s, environment_of(run_config.settings)
+    )
     cleanup.callback(sandbox.close)
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         remote_workers.start(client)
@@ -307,7 +321,7 @@ def _inject_with_maintenance(
         except BaseException:
             sandbox.is_aborted.set()
             raise
-    return replace(injected, maintenance=planned.maintenance.value)
+    return replace(injected, maintenance=planned.maintenance.value, maintenance_ended_s=time.time())
 
 
 def _inject(planned: PlannedFault, kind: Fault, names: tuple[str, ...], sandbox: Sandbox) -> InjectedFault:
@@ -322,7 +336,13 @@ def _inject(planned: PlannedFault, kind: Fault, names: tuple[str, ...], sandbox:
         trouble = str(error)
     max_error_s = kind.max_error_s if isinstance(kind, SetClock) else 0.0
     return InjectedFault(
-        kind=kind.name, names=names, began_s=began_s, ended_s=time.time(), trouble=trouble, clock_off_s=max_error_s
+        kind=kind.name,
+        names=names,
+        began_s=began_s,
+        ended_s=time.time(),
+        trouble=trouble,
+        clock_off_s=max_error_s,
+        is_one_machine=kind.is_one_machine,
     )
 
 

@@ -12,7 +12,7 @@ import random
 import shutil
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from signal import SIGABRT, SIGKILL, Signals
@@ -47,10 +47,11 @@ class Sandbox:
     """A running `cluster`, whose nodes reach each other and `brokers` through `network`.
 
     `machines` simulates clock and disk faults, and `orders` is the outbox workload, whose relay process can be killed.
-    `grace_s` is the nodes' grace period for a shutdown.
+    `grace_s` is the nodes' grace period for a shutdown, and `stray_environment` has the settings of any further node.
 
     Attributes:
         is_aborted: Set when the run is aborted, to stop a rolling restart or membership change that is in progress.
+        prefix: The prefix of the topic names.
         peers: The Raft address of each node, by name.
         addresses: The nodes' API addresses, separated by commas.
     """
@@ -63,11 +64,15 @@ class Sandbox:
         machines: SimulatedMachines,
         orders: Orders,
         grace_s: float,
+        stray_environment: Mapping[str, str] = {},
     ) -> None:
         self._cluster, self.brokers, self.network, self.machines = cluster, brokers, network, machines
         self.orders, self._grace_s = orders, grace_s
         self.is_aborted = threading.Event()
-        nodes = read_state(cluster.directory)["nodes"]
+        self.directory, self.stray_environment = cluster.directory, stray_environment
+        state = read_state(cluster.directory)
+        nodes = state["nodes"]
+        self.prefix = str(state["prefix"])
         self.names = tuple(str(node["name"]) for node in nodes)
         self.peers = {str(node["name"]): str(node["peer"]) for node in nodes}
         self.addresses = ",".join(node["api"] for node in nodes)

@@ -106,7 +106,8 @@ class InjectedFault:
         trouble: What went wrong while injecting or ending the fault.
         clock_off_s: The maximum clock error that the fault caused.
         may_lose: Whether it may lose acknowledged tasks, as a broker failover does with `--acks 1`.
-        maintenance: The operator action that ran concurrently.
+        maintenance: The operator action that ran concurrently, until `maintenance_ended_s`.
+        is_one_machine: Whether it took at most one node away, and left the others and Kafka alone.
     """
 
     kind: str
@@ -117,6 +118,33 @@ class InjectedFault:
     clock_off_s: float = 0.0
     may_lose: bool = False
     maintenance: str = ""
+    maintenance_ended_s: float = 0.0
+    is_one_machine: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MadeCall:
+    """A call of a client that suffers the faults. `caller` describes the client, and `error` is empty on success."""
+
+    caller: str
+    name: str
+    began_s: float
+    ended_s: float
+    error: str = ""
+
+    @property
+    def took_s(self) -> float:
+        return self.ended_s - self.began_s
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NodeSample:
+    """The names of the nodes that responded, and of those that were ready, between `began_s` and `ended_s`."""
+
+    began_s: float
+    ended_s: float
+    responding: Set[str]
+    ready: Set[str]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -157,6 +185,8 @@ class History:
         offset_samples: The samples of which tasks a crash would have redelivered, oldest first.
         dead_retries: How many dead tasks were retried.
         backlog_released_s: When the backlog's rate limit and the named limits were lifted.
+        nodes: The names of the voters.
+        node_samples: The samples of their state, oldest first.
     """
 
     accepted: Sequence[AcceptedSubmit]
@@ -184,3 +214,6 @@ class History:
     offset_samples: Sequence[OffsetSample] = ()
     dead_retries: int = 0
     backlog_released_s: float = 0.0
+    calls: Sequence[MadeCall] = ()
+    nodes: frozenset[str] = frozenset()
+    node_samples: Sequence[NodeSample] = ()

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 from quorate.cluster.chaos.checking import checkers, fan_outs
+from quorate.cluster.chaos.checking.availability import find_unserved_calls
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.debouncing import find_wrong_debouncing
 from quorate.cluster.chaos.checking.history import History
@@ -83,6 +84,9 @@ INVARIANTS: dict[str, Invariant] = {
         "An outbox task runs if and only if its transaction commits", checkers.find_wrong_orders
     ),
     USER_HANDLER_INVARIANT: Invariant("Your handler's effects match its guarantee", checkers.find_wrong_user_effects),
+    "calls are served without one machine": Invariant(
+        "The loss of one machine fails no call, and delays none by more than 10 s", find_unserved_calls
+    ),
     "the cluster is whole and all tasks have ended": Invariant(
         "The cluster recovers and all tasks finish", checkers.find_recovery_failures
     ),

@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import signal
 
+from quorate.cluster.chaos.injection.deployment_faults import LimitBroker, SilenceMachine, StartStrayNode
 from quorate.cluster.chaos.injection.disk_faults import CorruptDisk, DegradeDisk, RefuseWrites, WipeDisk
 from quorate.cluster.chaos.injection.faults import (
     DELAYED,
@@ -37,12 +38,12 @@ from quorate.cluster.chaos.injection.silent_peers import SilenceBroker, SuspendC
 SLOW_FLUSH_S = 0.3  # just below the shortest election timeout, which is 0.4 s
 
 KINDS: tuple[Fault, ...] = (
-    Kill(name="kill a node", target=Target.NODE),
-    Kill(name="kill the leader", target=Target.LEADER),
+    Kill(name="kill a node", target=Target.NODE, is_one_machine=True),
+    Kill(name="kill the leader", target=Target.LEADER, is_one_machine=True),
     Kill(name="kill a majority", target=Target.MAJORITY),
     Kill(name="kill all nodes", target=Target.ALL_NODES),
-    Pause(name="pause a node", target=Target.NODE),
-    Pause(name="pause the leader", target=Target.LEADER),
+    Pause(name="pause a node", target=Target.NODE, is_one_machine=True),
+    Pause(name="pause the leader", target=Target.LEADER, is_one_machine=True),
     Pause(name="pause a majority", target=Target.MAJORITY),
     Pause(name="pause all nodes", target=Target.ALL_NODES),
     SignalWorker(name="kill a worker", signum=signal.SIGKILL, lasts_s=INSTANT),
@@ -50,15 +51,19 @@ KINDS: tuple[Fault, ...] = (
     KillBroker(name="kill the broker"),
     PauseBroker(name="pause the broker"),
     KillRelay(name="kill the relay of the outbox"),
-    Restart(name="restart a node"),
-    DisruptNetwork(name="cut off a node", target=Target.NODE),
+    Restart(name="restart a node", is_one_machine=True),
+    DisruptNetwork(name="cut off a node", target=Target.NODE, is_one_machine=True),
     DisruptNetwork(name="cut the leader from its peers", target=Target.LEADER, directions=Direction.PEERS),
     DisruptNetwork(name="cut all nodes apart", target=Target.ALL_NODES, directions=Direction.PEERS),
     DisruptNetwork(
-        name="cut what a node sends", target=Target.NODE, directions=Direction.TO_PEERS | Direction.TO_KAFKA
+        name="cut what a node sends",
+        target=Target.NODE,
+        directions=Direction.TO_PEERS | Direction.TO_KAFKA | Direction.TO_CLIENTS,
     ),
     DisruptNetwork(
-        name="cut what a node receives", target=Target.NODE, directions=Direction.FROM_PEERS | Direction.FROM_KAFKA
+        name="cut what a node receives",
+        target=Target.NODE,
+        directions=Direction.FROM_PEERS | Direction.FROM_KAFKA | Direction.FROM_CLIENTS,
     ),
     DisruptNetwork(name="cut a node from Kafka", target=Target.NODE, directions=Direction.KAFKA),
     DisruptNetwork(name="cut all nodes from Kafka", target=Target.ALL_NODES, directions=Direction.KAFKA),
@@ -80,5 +85,9 @@ KINDS: tuple[Fault, ...] = (
     SetClock(name="set the clock of a node back", ahead_s=-2.0),
     SetClock(name="drift the clock of a node", drift=0.1),
     SuspendClient(name="suspend a client"),
+    SilenceMachine(name="silence a machine", target=Target.NODE),
+    SilenceMachine(name="silence the machine of the leader", target=Target.LEADER),
+    StartStrayNode(name="start a stray node"),
+    LimitBroker(name="set a quota on the broker"),
 )
 MULTI_BROKER_KINDS: tuple[Fault, ...] = (FailOver(name="fail over a broker"), SilenceBroker(name="silence a broker"))

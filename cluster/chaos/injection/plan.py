@@ -28,6 +28,7 @@ class Target(enum.Enum):
     ALL_NODES = "all nodes"
     BROKER = "the broker"
     RELAY = "the relay of the outbox"  # the process that submits the tasks stored in a database's outbox table
+    NEW_NODE = "a new node"
 
 
 class Maintenance(enum.StrEnum):
@@ -51,6 +52,7 @@ class Kind:
         lasts_s: The minimum and maximum duration of the fault.
         recovery_s: Roughly how long ending the fault takes on a busy machine.
         allowed_maintenance: The operator actions that may run during the fault.
+        is_one_machine: Whether the fault takes at most one node away, so that callers must still be served.
     """
 
     name: str
@@ -58,6 +60,7 @@ class Kind:
     lasts_s: tuple[float, float] = PAUSED_S
     recovery_s: float = 0.5
     allowed_maintenance: tuple[Maintenance, ...] = NO_RESTARTS
+    is_one_machine: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -122,5 +125,5 @@ def _choose_nodes(target: Target, rng: random.Random, nodes: int) -> tuple[int, 
             return tuple(sorted(rng.sample(range(nodes), nodes // 2 + 1)))
         case Target.ALL_NODES:
             return tuple(range(nodes))
-        case Target.BROKER | Target.RELAY:
+        case Target.BROKER | Target.RELAY | Target.NEW_NODE:
             return ()

@@ -18,7 +18,7 @@ from tests.integration.checks.postgres_server import PostgresServer
 pytestmark = [pytest.mark.chaos, pytest.mark.timeout(600), pytest.mark.slow]
 
 WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
-SEED = 117406  # isolates the leader during a membership change, then kills a quorum
+SEED = 81880  # isolates the leader during a membership change, then kills a quorum
 OWN = '''
 from quorate import handler
 
@@ -75,6 +75,17 @@ def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None
     assert {path.name for path in kept.iterdir()} >= {"report.html", "run.json", "nodes.log", "effects.log"}
 
 
+def test_callers_are_served_beside_a_stray_node_and_a_silent_machine(kafka_parts: None, tmp_path: Path) -> None:
+    ended = run_chaos(tmp_path, "--faults", "stray,silence", "--minutes", "0.45", "--seed", "4", "--keep", "story")
+    assert ended.returncode in (0, 1), ended.stderr
+    report = json.loads(ended.stdout)
+    assert report["faults"] == {"start a stray node": 1, "silence the machine of the leader": 1}, ended.stderr
+    assert report["calls"]["covered"] > 0
+    # A busy machine can delay any call, so only failures count here.
+    calls = report["broken"].pop("calls are served without one machine", [])
+    assert (report["broken"], [call for call in calls if " took " not in call["what"]]) == ({}, [])
+
+
 def keys_that_must_be_transferred(kept: Path) -> set[int]:
     """With `--acks 1`, the broker loses the tasks that it acknowledged just before it died."""
     [failover] = json.loads((kept / "run.json").read_text())["faults"]
@@ -93,7 +104,7 @@ def test_accounts_in_postgresql_balance_when_one_of_three_brokers_fails_over(
     tmp_path: Path,
 ) -> None:
     database = f"postgresql://quorate@/postgres?host={postgres_server.folder}"
-    options = "--brokers", "3", "--seed", "664", "--database", database, "--keep", str(tmp_path / "story")
+    options = "--brokers", "3", "--seed", "542", "--database", database, "--keep", str(tmp_path / "story")
     ended = run_chaos(tmp_path, *options)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert "fail over a broker" in json.loads(ended.stdout)["faults"]

@@ -94,6 +94,7 @@ CORES = (
     "cluster/celery/publishing/submit_options.py",
     "cluster/celery/publishing/task_ids.py",
     "cluster/celery/loading/task_options.py",
+    "cluster/chaos/checking/availability.py",
     "cluster/chaos/checking/fan_outs.py",
     "cluster/chaos/checking/history.py",
     "cluster/chaos/checking/checkers.py",

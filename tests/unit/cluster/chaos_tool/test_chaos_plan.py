@@ -23,11 +23,19 @@ def test_the_same_seed_is_the_same_plan_and_another_is_another() -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_faults_follow_one_another_within_the_length_and_a_long_plan_has_all_kinds(seed: int) -> None:
-    plan = plan_faults(KINDS, seed=seed, length_s=900, nodes=5)
+    plan = plan_faults(KINDS, seed=seed, length_s=1200, nodes=5)
     assert all(before.at_s + before.lasts_s < after.at_s for before, after in itertools.pairwise(plan))
-    assert plan[-1].at_s + plan[-1].lasts_s <= 900
+    assert plan[-1].at_s + plan[-1].lasts_s <= 1200
     assert {one.kind for one in plan} == {kind.name for kind in KINDS}
-    hit = {Target.NODE: 1, Target.LEADER: 1, Target.MAJORITY: 3, Target.ALL_NODES: 5, Target.BROKER: 0, Target.RELAY: 0}
+    hit = {
+        Target.NODE: 1,
+        Target.LEADER: 1,
+        Target.MAJORITY: 3,
+        Target.ALL_NODES: 5,
+        Target.BROKER: 0,
+        Target.RELAY: 0,
+        Target.NEW_NODE: 0,
+    }
     sizes = {kind.name: hit[kind.target] for kind in KINDS}
     assert all(len(one.places) == sizes[one.kind] for one in plan)
 
@@ -44,6 +52,10 @@ def test_an_operator_works_during_all_faults_but_those_that_lose_a_ledger_or_tim
         "wipe the disk of a node",
         "rot the disk of a node",
         "suspend a client",
+        "silence a machine",
+        "silence the machine of the leader",
+        "start a stray node",
+        "set a quota on the broker",
     }
     assert {"cut all nodes apart", "kill the broker"} <= rolled
     assert not {"kill a node", "pause a node"} & rolled
