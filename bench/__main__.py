@@ -38,6 +38,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "batch_inserts": 600,
     "ledger": 300,
     "failover": 300,
+    "dead_machine": 300,
     "rebalance": 300,
     "guarantees": 300,
     "recovery": 300,
