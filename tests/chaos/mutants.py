@@ -69,6 +69,7 @@ _SYNC_LATER = """        if time.monotonic() < getattr(self, "flushed_s", 0.0) +
             return
         self.flushed_s = time.monotonic()
 """
+_NEVER_SILENT = Edit("cluster/rpc/liveness.py", "elif now - started_s >= fallback.patience_s:", "elif False:")
 
 # The keys are the row names in docs/develop/chaos.md.
 MUTANTS: dict[str, Mutant] = {
@@ -175,5 +176,30 @@ MUTANTS: dict[str, Mutant] = {
                 "cluster/node/delays/delay_flow.py", "self._heap.pop(now_ms, max(", "self._heap.pop(now_ms + 1000, max("
             ),
         )
+    ),
+    "A client waits for a silent node until its request times out": Mutant((_NEVER_SILENT,), faults="silence"),
+    "A new client gives up at its first silent address": Mutant(
+        (
+            _NEVER_SILENT,
+            Edit("cluster/client/conversation.py", "and all(isinstance(errors", "and any(isinstance(errors"),
+        ),
+        faults="silence",
+    ),
+    "A stray node counts itself as a voter": Mutant(
+        (
+            Edit("consensus/raft/agreement.py", "if voters and voters != self._library.members:", "if False:"),
+            Edit("consensus/raft/agreement.py", "        return any(\n", "        return False and any(\n"),
+        ),
+        faults="stray",
+    ),
+    "A repeated submit is written again": Mutant(
+        (
+            Edit(
+                "cluster/kafka/writing/writes_in_flight.py",
+                "if not self._entries.keys().isdisjoint(names):",
+                "if False:",
+            ),
+        ),
+        faults="quota",
     ),
 }
