@@ -130,11 +130,11 @@ class SchedulerBacklog:
         if mean_s is not None:
             self.lane_means[queue.lane].add(tasks, mean_s)
 
-    def put_back(self, tasks: list[Task], queued_at_s: float, now: float, *, alone: bool) -> None:
+    def put_back(self, batch: SlotBatch, tasks: list[Task], now: float) -> None:
         """Requeue tasks of one batch, in their original order, that were sent but never started."""
-        first = tasks[0]
-        queue = self._queue(first.handler, first.kind, alone=alone, now=now)
-        self._lane(queue).put_back(queue, tasks, first.level, queued_at_s, now)
+        queue = batch.queue
+        queue.last_used_at_s = now
+        self._lane(queue).put_back(queue, tasks, tasks[0].level, batch.queued_at_s, now)
         self._non_empty[queue] = None
 
     def waiting(self) -> Collection[HandlerQueue]:
@@ -294,9 +294,14 @@ class SchedulerBacklog:
     # Labels and limits.
 
     def relabel(self, handler: str, kind: str, now: float) -> None:
-        """Move a handler's queues to the pool and lane that `Labels` now chooses. The kind "" selects all kinds."""
+        """Move a handler's queues to the pool and lane that `Labels` now chooses. The kind "" selects all kinds.
+
+        The queues of an unloaded handler stay where they are, although its last runs can still change its label.
+        """
         usage = self.usage_by_handler.get(handler)
-        for queue in () if usage is None else tuple(usage.queues):
+        if usage is None or handler not in self._handlers:
+            return
+        for queue in tuple(usage.queues):
             if kind not in ("", queue.kind):
                 continue
             self._update_batching(queue)
@@ -316,12 +321,9 @@ class SchedulerBacklog:
             self.update_known(queue, now)
 
     def relabel_all(self, now: float) -> None:
-        """Relabel all queues after handler code was added or removed, or a runner became ready.
-
-        The queues of removed handlers stay where they are.
-        """
+        """Relabel all queues after handler code was added or removed, or a runner became ready."""
         self.set_limits(self.limits, now)  # a new version of a handler may declare other limits
-        for handler in self.usage_by_handler.keys() & self._handlers.keys():
+        for handler in self.usage_by_handler:
             self.relabel(handler, "", now)
 
     def update_known(self, queue: HandlerQueue, now: float) -> None:

@@ -279,7 +279,7 @@ class Scheduler:
                 self.tally.returned(batch.queue.handler, len(tasks))
                 try:
                     self._sender.ended(pool, record, batch, len(tasks), now, is_over=is_over)
-                    self.backlog.put_back(tasks, batch.queued_at_s, now, alone=batch.queue.alone)
+                    self.backlog.put_back(batch, tasks, now)
                 except Exception as error:  # deferred, as in `ended`
                     self._deferred_error = error
                     displaced += tasks

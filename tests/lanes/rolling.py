@@ -1,4 +1,4 @@
-"""A scheduler simulation with two handler sources, whose versions are replaced while tasks run."""
+"""A scheduler simulation with two handler sources, which are replaced and unloaded while tasks run."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.scheduling.pools.instructions import Instruction, Send, Start
-from quorate.executor.values.task import Form
+from quorate.executor.values.task import Form, Task
 from tests.lanes.accounting import Violation, check_counters
 from tests.lanes.faults import inject
 from tests.lanes.plan import Plan
@@ -16,27 +16,62 @@ from tests.lanes.world import Observer, World
 
 OTHER = Source(name="other", parts=("other",))
 ROLL_EVERY_S = 1.7  # an odd period, so that it coincides with all other events
+UNLOAD_EVERY_S, UNLOADED_S = 4.3, 1.5
 
 
 class RollingWorld(World):
     """Handlers alternate between two sources. `versions` has the current version of each.
 
-    A new version takes over when its first runner is ready, and the old one is then dropped.
+    A new version takes over when its first runner is ready, and the old one is then dropped. `OTHER` is also unloaded
+    now and then, as when an operator pauses it. Its tasks wait outside the executor until a new version is ready.
     """
 
     def __init__(self, plan: Plan, **others: Any) -> None:
         super().__init__(plan, SourceInvariants(), inject=inject, **others)
         self.loaded: dict[int, Source] = {}  # by runner
         self.versions = {PLAIN.name: PLAIN, OTHER.name: OTHER}
-        self.rolled = 0
+        self.rolled = self.unloads = 0
+        self._orphans: dict[str, list[Task]] = {}  # by unloaded handler
+        self._unloaded: set[Source] = set()
         self._greeted: set[str] = set()
         self.scheduler.add(OTHER)
         self._each(ROLL_EVERY_S, self._roll)
+        self._each(UNLOAD_EVERY_S, self._unload)
 
     def _roll(self) -> None:
         name = self.rng.choice(list(self.versions))
-        if self.now < self.plan.end_s and name in self._greeted:
-            self.scheduler.add(replace(self.versions[name], version=f"{self.now:.3f}"))
+        if self.now < self.plan.end_s and name in self._greeted and self.versions[name] not in self._unloaded:
+            self._add_version(name)
+
+    def _add_version(self, name: str) -> None:
+        self.scheduler.add(replace(self.versions[name], version=f"{self.now:.3f}"))
+
+    def _unload(self) -> None:
+        names = [name for name, handler in self.handlers.items() if handler.source.name == OTHER.name]
+        if not names or self.now >= self.plan.end_s:
+            return
+        self.unloads += 1
+        for name in names:
+            del self.handlers[name]
+            self._orphans[name] = []
+        self.scheduler.reassign_queues(self.now)
+        for source in {pool.source: 0 for pool in self.scheduler.pools.values() if pool.source.name == OTHER.name}:
+            self._unloaded.add(source)
+            self.scheduler.drop(source, self.now)
+        self.after(UNLOADED_S, lambda: self._add_version(OTHER.name))
+
+    def _offer(self, tasks: list[Task]) -> None:
+        for task in tasks:
+            if task.handler in self._orphans:
+                self._orphans[task.handler].append(task)
+        super()._offer([task for task in tasks if task.handler not in self._orphans])
+
+    def _turn(self) -> None:
+        if self._orphans:
+            self._offer(self.scheduler.backlog.take(self._orphans))
+            for name in [name for name in self._orphans if name in self.handlers]:
+                self._offer(self._orphans.pop(name))
+        super()._turn()
 
     def _start(self, start: Start) -> None:
         self.loaded[start.runner] = start.source
@@ -47,6 +82,9 @@ class RollingWorld(World):
             return
         runner.is_ready = True
         source = self.loaded[runner.number]
+        if source in self._unloaded:
+            self.scheduler.ready(runner.number, self.now)
+            return
         former = self.versions[source.name]
         self._greeted.add(source.name)
         if float(source.version) > float(former.version) or source == former:
@@ -61,7 +99,8 @@ class RollingWorld(World):
     def _declare(self) -> None:
         for at, (name, kind) in enumerate(self.plan.kinds.items()):
             source = self.versions[OTHER.name if at % 2 else PLAIN.name]
-            self.handlers[name] = replace(kind.declared, source=source)
+            if source not in self._unloaded:
+                self.handlers[name] = replace(kind.declared, source=source)
 
 
 class SourceInvariants(Observer):

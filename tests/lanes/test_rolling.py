@@ -15,3 +15,4 @@ def test_versions_roll_over_in_any_workload(seed: int, first_seed: int) -> None:
     world = RollingWorld(draw_plan(first_seed + seed))
     world.run()
     assert world.rolled > 0
+    assert world.unloads > 0 or len(world.plan.kinds) == 1

@@ -531,6 +531,19 @@ def test_a_slow_rate_starts_one_task_until_a_new_version_drops_the_limit() -> No
     assert len(sends(desk.turn())) == 1
 
 
+def test_the_label_of_an_unloaded_handler_may_still_change() -> None:
+    desk = Desk(BRIEF)
+    ((runner, _),) = sends(desk.offer("brief"))
+    del desk.handlers["brief"]
+    desk.core.reassign_queues(desk.now)
+    desk.learn("brief", 5.0)
+    assert [label.lane for label in desk.core.label_changes()] == [Lane.CPU_LONG]
+    desk.end(runner)
+    desk.handlers["brief"] = BRIEF
+    desk.core.reassign_queues(desk.now)
+    assert [queue.lane for queue in desk.core.backlog.queues()] == [Lane.CPU_LONG]
+
+
 def test_what_is_paused_waits_until_it_is_not() -> None:
     desk = Desk(SHORT, LONG, workers=2)
     desk.core.tune(Limits(paused_handlers=frozenset(["short"]), paused_lanes=frozenset([Lane.CPU_LONG])), 0.0)
