@@ -116,7 +116,10 @@ class OperatorConversation(Conversation):
 
     def retry_dead(self, key: int, arguments: Arguments, who: str, timeout_s: float) -> Steps[int]:
         """Retry a dead task with other arguments, and return the new key."""
-        page: DeadPage = yield from self.ask("Dead", timeout_s, filter=DeadFilter(keys=(key,)), limit=1)
+        chosen = DeadFilter(keys=(key,))
+        page: DeadPage = yield from self.ask("Dead", timeout_s, filter=chosen, limit=1)
+        while page.cursor and not page.tasks:
+            page = yield from self.ask("Dead", timeout_s, filter=chosen, cursor=page.cursor, limit=1)
         if not page.tasks:
             raise Refused(f"task {key} is not in the dead-letter queue")
         encoded, zones = split_zones(new_task(page.tasks[0].handler, arguments).arguments)

@@ -60,6 +60,7 @@ from quorate.consensus import ConsensusError, KeyService
 _log = logging.getLogger(__name__)
 
 SCAN_S = 3.0  # the longest that one call scans
+KAFKA_TIMEOUT_S = 3.0
 PAGE_TASKS_MAX = 1000
 SETTLED_TASKS_MAX = 4000  # per page of a retry or discard
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
@@ -148,9 +149,8 @@ class DeadTasks:
 
     def retry_corrected(self, key: int, new_key: int, arguments: bytes, *, who: str, timeout_s: float) -> None:
         """Retry a dead task as `new_key`, with other arguments. Raises `Refused`, `Exhausted`, `Unavailable`."""
-        deadline, chosen, value = time.monotonic() + timeout_s, DeadFilter(keys=(key,)), f"{DEAD_VALUE}{key}"
-        self._prepare(chosen, "", timeout_s)
-        found, binding = self._scan(chosen, "", 1, timeout_s).found, self.ledger.binding(value)
+        deadline, value = time.monotonic() + timeout_s, f"{DEAD_VALUE}{key}"
+        found, binding = self._find(key, deadline), self.ledger.binding(value)
         if found and found[0].view.settled and binding is not None and binding.key == new_key and binding.confirmed:
             return  # a repeated request
         one, submit = corrected(found, key, arguments)
@@ -201,6 +201,17 @@ class DeadTasks:
             submitted_before_ms=submitted_before_ms,
         )
 
+    def _find(self, key: int, deadline: float) -> list[FoundDead]:
+        """Return one task, or nothing if a complete search has not found it. Raises `Unavailable`."""
+        chosen = DeadFilter(keys=(key,))
+        self._prepare(chosen, "", seconds_left(deadline))
+        scan = self._scan(chosen, "", 1, seconds_left(deadline))
+        while scan.cursor and not scan.found:
+            if time.monotonic() >= deadline:
+                raise Unavailable(f"the search for task {key} in the dead-letter queue has timed out: try again")
+            scan = self._scan(chosen, scan.cursor, 1, seconds_left(deadline))
+        return scan.found
+
     def _newest(self, dead_filter: DeadFilter, limit: int, timeout_s: float) -> _ScanResult | None:
         """Read the topic backward. Return None if the index cannot count the matches, or one page is not enough."""
         unsettled, outcome = self.results.unsettled_dead(dead_filter.handler), dead_filter.outcome
@@ -210,7 +221,7 @@ class DeadTasks:
         count = self._count(unsettled.keys, [outcome] if outcome else FINAL_FAILURES)
         count += 0 if outcome else unsettled.invalid
         search, until = self._search(dead_filter, min(limit, count)), time.monotonic() + min(SCAN_S, timeout_s / 4)
-        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
+        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(KAFKA_TIMEOUT_S, timeout_s))) as topic:
             records = merge(*map(topic.newest_first, topic.ends), key=attrgetter("stored_ms"), reverse=True)
             for scanned, record in enumerate(records if count else ()):
                 search.scan(record)
@@ -239,13 +250,13 @@ class DeadTasks:
         self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
     ) -> _ScanResult:
         """Search the topic from `cursor` until the page is full or time is up. Raises `Unavailable`."""
-        until = time.monotonic() + min(SCAN_S, timeout_s / 2)
         search = self._search(dead_filter, max(1, limit), submitted_before_ms)
         # If the filter names keys or places, start at their known offsets instead of reading everything.
         named = [*self.results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
         start_offsets = first_offsets(named) if search.names_records else None
-        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
-            next_cursor = ""
+        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(KAFKA_TIMEOUT_S, timeout_s))) as topic:
+            # Connecting does not count, or a broker with slow logins would leave time for only one record per page.
+            next_cursor, until = "", time.monotonic() + min(SCAN_S, timeout_s / 2)
             for record in topic.records(cursor, start_offsets):
                 search.scan(record)
                 if search.is_full or search.size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:

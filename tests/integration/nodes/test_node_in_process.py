@@ -9,9 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from quorate import Client, DeadFilter
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.dead_letters import dead
 from quorate.cluster.node.node import Node
 from quorate.cluster.node.retries.failure_log import LINES_PER_SECOND_MAX
+from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import NewTask
 from quorate.executor import encode_arguments
@@ -42,6 +45,27 @@ def node(kafka: str, topic_prefix: str, tmp_path: Path) -> Iterator[Node]:
 
 def logged(caplog: pytest.LogCaptureFixture, event: str) -> list[logging.LogRecord]:
     return [one for one in caplog.records if one.getMessage().startswith(event)]
+
+
+@pytest.fixture
+def client(node: Node) -> Iterator[Client]:
+    [address] = free_addresses(1)
+    server = ApiServer(node, address, is_ready=lambda: not node.why_not_ready())
+    server.start()
+    with Client(address, timeout_s=WITHIN_S) as connected:
+        yield connected
+    server.stop()
+
+
+def test_a_corrected_retry_searches_past_an_empty_page(
+    client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(dead, "SCAN_S", 0.0)  # as with a slow broker, each page ends after one record
+    tasks = client.submit_many("fails", [(str(tmp_path), str(tmp_path / "missing"))] * 20)
+    tasks.wait(WITHIN_S)
+    key = next(key for key in tasks.keys if not next(client.dead(DeadFilter(keys=(key,)))).tasks)
+    new_key = client.retry_dead(key, [str(tmp_path), str(tmp_path)])
+    assert client.result(new_key, WITHIN_S) is None
 
 
 def test_a_failed_start_leaves_no_thread(kafka: str, topic_prefix: str, tmp_path: Path) -> None:
