@@ -20,6 +20,7 @@ from pathlib import Path
 
 from cluster import Client, ResultGone  # as programs of 0.1 did
 from quorate.celery import Celery
+from tests.waiting import until_finished
 
 SET_FLAGS, UP = 0x8914, 0x1  # SIOCSIFFLAGS, IFF_UP
 WITHIN_S = 120.0
@@ -52,7 +53,7 @@ def states_of(client: Client, keys: list[int]) -> list[str]:
 def look_at_0_1(client: Client, made: dict, notes: Path) -> dict:
     states = partial(states_of, client)
     if datetime.fromisoformat(made["later_at"]).timestamp() < time.time():
-        client.wait(made["later"], WITHIN_S)
+        until_finished(client, made["later"], WITHIN_S)
     found = {name: states(made[name]) for name in ("done", "dead", "later")}
     found["doubted"] = states([made["doubted"]])
     found["unique value is known"] = client.submit("keep", 8, unique="order:42").key == made["unique"]
@@ -61,7 +62,7 @@ def look_at_0_1(client: Client, made: dict, notes: Path) -> dict:
     fresh.wait(WITHIN_S)
     found["keys given out twice"] = len(set(fresh.keys) & set(made["done"]))
     client.resume("handler:paused")
-    client.wait(made["paused"], WITHIN_S)
+    until_finished(client, made["paused"], WITHIN_S)
     found["schedules"] = sorted(schedule.name for schedule in client.schedules.list())
     found["limits"] = [limit.subject for limit in client.limits().numbers]
     # From 2027 on, the schedule "yearly" makes up for a missed firing by running `later` with the argument "s".
@@ -90,7 +91,7 @@ def look_at_0_2(client: Client, made: dict, notes: Path) -> dict:
         client.resume(subject)
     client.rename_handler("former", "successor")
     waiting = [*made["paused"], *made["queued"], *made["former"], *made["tenants"], made["retrying_soon"], *overdue]
-    client.wait(waiting, WITHIN_S)
+    until_finished(client, waiting, WITHIN_S)
     found["were waiting"] = states(waiting)
     found["not delayed any more"] = [key for key in ahead if states([key]) != ["delayed"]]
     found |= {name: states([made[name]]) for name in ("doubted", "retrying_late", "cancelled")}
@@ -111,7 +112,7 @@ def look_at_0_3(client: Client, made: dict, notes: Path) -> dict:
         client.resume(f"handler:{handler}")
     ordered = made["ordered"]
     added = [made["typed"], *made["batched"], *(key for keys in ordered.values() for key in keys)]
-    client.wait(added, WITHIN_S)
+    until_finished(client, added, WITHIN_S)
     found = look_at_0_2(client, made, notes)
     runs = [(name, int(key)) for name, key in map(str.split, notes.read_text().splitlines())]
     found["never ran"] += sorted(set(added) - {key for _, key in runs})
@@ -138,7 +139,7 @@ def look_at_0_4(client: Client, made: dict, notes: Path) -> dict:
     for subject in ("handler:crowd", "handler:purged", "handler:debounced", "tenant:frozen"):
         client.resume(subject)
     added = [*made["metered"], *made["frozen"], *made["crowd"], made["debounced"], made["debounced_open"]]
-    client.wait([*added, *made["purged"]], WITHIN_S)
+    until_finished(client, [*added, *made["purged"]], WITHIN_S)
     found |= look_at_0_3(client, made, notes)
     found["were waiting"] = sorted({*found["were waiting"], *states(added)})
     found["debounced results"] = [client.result(made["debounced"]), client.result(made["debounced_open"])]
@@ -162,7 +163,7 @@ def look_at_0_5(client: Client, made: dict, notes: Path) -> dict:
     repaired = client.retry_dead(made["after_fragile"], [])
     client.retry_dead(made["fragile"], [3])
     added = [*made["parts"], *made["chain"], *made["vendor"]]
-    client.wait([*added, made["unneeded"]], WITHIN_S)
+    until_finished(client, [*added, made["unneeded"]], WITHIN_S)
     found["fan-in"] = client.result(made["total"])
     found["unneeded"] = states([made["unneeded"]])
     found["repaired job"] = client.result(repaired, WITHIN_S)

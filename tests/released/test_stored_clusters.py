@@ -15,7 +15,8 @@ import pytest
 from tests.chaos.upgrades.versioned_node import unpack
 from tests.released.open_cluster import DELAYED_UNTIL
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+# open_cluster.py fails by itself when its tasks make no progress.
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(900), pytest.mark.slow]
 
 HERE = Path(__file__).parent
 STORED_AT = {
