@@ -79,7 +79,8 @@ simulations: $(VENV)/.installed
 integration: $(VENV)/.installed
 	@echo "== integration and chaos tests"
 	@$(PYTEST) -n $(CONCURRENT_FILES) --dist loadfile --no-loadscope-reorder \
-		-m "not unit and not simulation$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+		-m "not unit and not simulation and not alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+	@$(PYTEST) -m "alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
 
 # Try new seeds of the simulations and new examples of the properties for MINUTES. ARGS='--only journal' selects by name.
 explore: $(VENV)/.installed

@@ -46,7 +46,7 @@ def pytest_configure(config: pytest.Config) -> None:
         os.setsid()
         cpu_shares.join(Path(f"{config.stash[CPU_GROUPS]}-{config.workerinput['workerid']}"), os.getpid())
     else:
-        folder = config.stash[BROKER_FOLDER] = Path(tempfile.mkdtemp(prefix=f"{cpu_shares.NAME_PREFIX}kafka-"))
+        folder = config.stash[BROKER_FOLDER] = Path(tempfile.mkdtemp(prefix="quorate-tests-kafka-"))
         stack = ExitStack()
         groups = cpu_shares.managed_groups(folder.name, has_workers=bool(config.getoption("numprocesses", None)))
         config.stash[CPU_GROUPS] = stack.enter_context(groups)

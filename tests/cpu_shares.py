@@ -17,7 +17,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 CONTROLLER = Path("/sys/fs/cgroup/cpu")
-NAME_PREFIX = "quorate-tests-"  # the name of every run starts with this
 SORT_EVERY_S = 0.3
 
 
@@ -51,21 +50,6 @@ def managed_groups(name: str, *, has_workers: bool) -> Iterator[Path]:
             _sort_sessions(group)
             with contextlib.suppress(OSError):
                 group.rmdir()
-
-
-@contextlib.contextmanager
-def weighted(factor: int) -> Iterator[None]:
-    """Multiply this pytest worker's share for a while, for a test that runs many busy programs."""
-    shares = _own_group().parent / "cpu.shares"
-    if not shares.parent.name.startswith(NAME_PREFIX):
-        yield
-        return
-    before = shares.read_text()
-    shares.write_text(str(factor * int(before)))
-    try:
-        yield
-    finally:
-        shares.write_text(before)
 
 
 def _own_group() -> Path:

@@ -11,11 +11,10 @@ import pytest
 
 from quorate.cluster.chaos.checking.queries import BROKER_DEATH_S, REPLICATION_S
 from quorate.cluster.chaos.load.bank import OPENING_CENTS, read_bank, sqlite_address
-from tests import cpu_shares
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(600), pytest.mark.slow]
+pytestmark = [pytest.mark.chaos, pytest.mark.alone, pytest.mark.timeout(600), pytest.mark.slow]
 
 WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
 SEED = 81880  # isolates the leader during a membership change, then kills a quorum
@@ -37,10 +36,7 @@ def halve(number):
 def run_chaos(folder: Path, *options: str) -> subprocess.CompletedProcess[str]:
     chaos = [str(Path(sys.executable).with_name("quorate")), "chaos", "--minutes", "0.18", "--seed", str(SEED)]
     command = [*chaos, "--json", *options]
-    with (
-        cpu_shares.weighted(3),
-        subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run,
-    ):
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as run:
         try:
             stdout, stderr = run.communicate(timeout=WITHIN_S)
         except subprocess.TimeoutExpired:
