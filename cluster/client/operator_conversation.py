@@ -38,7 +38,7 @@ from quorate.cluster.values.views import (
 )
 from quorate.executor.internal_api import split_zones
 
-REPORT_TIMEOUT_S = 2.0  # a dead host must not hold up the other nodes' reports
+DETAILS_S = 2.0  # for the second request of `explain`, whose first may already have waited for a dead node
 DEAD_TASKS_PER_CALL = 1000
 SETTLED_TASKS_PER_CALL = 4000  # each call connects to Kafka, and waits for it and for the ledger twice
 
@@ -94,7 +94,7 @@ class OperatorConversation(Conversation):
 
     def _report(self, address: str, name: str, request: Any, timeout_s: float | None = None) -> Steps[Any]:
         """Ask a node for something that no other node knows."""
-        return self.ask_node(address, name, request, timeout_s or REPORT_TIMEOUT_S, REPORT_PATIENCE_S)
+        return self.ask_node(address, name, request, timeout_s or ATTEMPT_S, REPORT_PATIENCE_S)
 
     def pause(self, subject: str, for_s: float | None, who: str, timeout_s: float) -> Steps[LimitsView]:
         """Pause a subject, and return the limits that are then in effect."""
@@ -142,7 +142,7 @@ class OperatorConversation(Conversation):
             call = CALLS["Explain"]
             request = request_of(call, {"key": key, "utc_offset_s": utc_offset_s})
             with suppress(Unavailable, Refused):  # its advertised address may be unreachable from here
-                response = yield from self._report(view.ask, "Explain", request)
+                response = yield from self._report(view.ask, "Explain", request, DETAILS_S)
                 view = value_of(call, response)
         return view
 

@@ -7,6 +7,7 @@ import asyncio
 import subprocess
 import sys
 import threading
+import time
 from contextlib import ExitStack, contextmanager
 
 import pytest
@@ -37,7 +38,7 @@ class Machine:
 
     def __init__(self, stack, target=None):
         self.address, bound = free_addresses(2)
-        self.may_answer, self.scans = threading.Event(), 0
+        self.may_answer, self.scans, self.report_s = threading.Event(), 0, 0.0
         self.may_answer.set()
         if target is None:
             server = ApiServer(self, bound)
@@ -53,7 +54,7 @@ class Machine:
         return [TaskStatus(key=key, state=TaskState.RUNNING, node=self.address) for key in keys]
 
     def output(self, key):
-        return None
+        time.sleep(self.report_s)
 
     def delayed(self, **_):
         self.scans += 1
@@ -104,6 +105,13 @@ def test_a_new_client_skips_silent_nodes_and_says_which(machines, connect):
         assert client.output(1) is None  # asks every node
         assert list(client.failures) == [machines[0].address, machines[1].address]
         assert all("is silent" in cause for cause in client.failures.values())
+
+
+def test_a_call_to_every_node_waits_for_a_busy_node(machines, connect):
+    machines[1].report_s = 2.1
+    with connect(addresses(machines)) as client:
+        client.output(1)
+        assert client.failures == {}
 
 
 def test_a_long_request_moves_on_when_its_node_dies(machines, connect):
