@@ -31,7 +31,7 @@ from bench.harness.backlog import disk_and_broker, fill, task_record
 from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
-from bench.harness.running_cluster import RunningCluster, running_cluster
+from bench.harness.running_cluster import RunningCluster, executed, running_cluster
 from bench.latency import THREADS, Values, started_waits
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.log.queues import QueueId
@@ -153,7 +153,7 @@ class Experiment:
         client, file = client or self._client, self._directory / case
         submitter = client.options(tenant="small")
         time.sleep(self._plan.settle_s)
-        executed, began = _executed(client), time.monotonic()
+        executed_before, began = executed(client), time.monotonic()
         sent = open_loop(
             lambda _due: submitter.submit(handler, time.monotonic_ns(), str(file)),
             per_s=PROBES_PER_S,
@@ -165,7 +165,7 @@ class Experiment:
         waits_s = started_waits(file, sent.count)
         time.sleep(TASK_S + POLL_INTERVAL_S)  # until the last probe is counted as executed
         # The tasks that ran meanwhile and were not probes came from the backlog.
-        others = max(0, _executed(client) - executed - sent.count)
+        others = max(0, executed(client) - executed_before - sent.count)
         self._values[f"backlog_per_s_{case}"].append(others / (time.monotonic() - began))
         for percent in (50, 99):
             self._values[f"start_p{percent}_ms_{case}"].append(percentile(waits_s, percent) * 1000)
@@ -182,11 +182,6 @@ class Experiment:
             finally:
                 kill.cancel()
                 kill.join()
-
-
-def _executed(client: Client) -> int:
-    """Return the cluster's number of executed tasks, according to the most up-to-date node."""
-    return max(view.executed for view in client.nodes())
 
 
 def measure(kafka: str, directory: Path, plan: Plan, cases: Collection[str], values: Values) -> None:

@@ -23,7 +23,7 @@ import psutil
 from bench.cost import ResourceUsage, thread_names
 from bench.harness.backlog import disk_and_broker
 from bench.harness.measurement import bench_options, figure, print_report
-from bench.harness.running_cluster import RunningCluster, running_cluster
+from bench.harness.running_cluster import RunningCluster, executed, running_cluster
 from bench.workloads.drain import HANDLERS, fill_lane
 
 FIRST_PAGE = "/live?parts=summary,cluster,history"  # the stream of updates for the UI's start page
@@ -86,9 +86,9 @@ def main() -> None:
                     values["page_open"].append(cores_of_page(running, seconds))
                     fill_lane(running, kafka, tasks)  # writes a backlog of no-op tasks to Kafka
                     time.sleep(WARM_UP_S / 2)
-                    before, began = running.client.nodes()[0].executed, time.monotonic()
+                    before, began = executed(running.client), time.monotonic()
                     values["page_open_busy"].append(cores_of_page(running, seconds))
-                    ran = running.client.nodes()[0].executed - before
+                    ran = executed(running.client) - before
                     values["tasks_per_s"].append(ran / (time.monotonic() - began))
         shutil.rmtree(directory, ignore_errors=True)
     figures = {

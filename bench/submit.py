@@ -30,7 +30,7 @@ import psutil
 from bench.harness.backlog import HANDLER, bench_broker, fresh_prefix
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
-from bench.harness.running_cluster import RunningCluster, running_cluster
+from bench.harness.running_cluster import RunningCluster, executed, running_cluster
 from bench.workloads.drain import HANDLERS, LANE, cpu_seconds, with_descendants
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
@@ -136,11 +136,6 @@ def cpu_s(nodes: RunningCluster) -> dict[str, float]:
     this_process, node_processes = psutil.Process(), with_descendants([int(node["pid"]) for node in nodes.nodes])
     broker = [each for each in this_process.children() if each not in node_processes]
     return {"callers": cpu_seconds([this_process]), "nodes": cpu_seconds(node_processes), "broker": cpu_seconds(broker)}
-
-
-def executed(client: Client) -> int:
-    """Return the cluster's number of executed tasks, according to the most up-to-date node."""
-    return max(node.executed for node in client.nodes())
 
 
 def embedded_per_s(node: Node, count: int) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import shutil
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +17,7 @@ from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.settings import RESULT_TTL_S
 
 FLOOD_HANDLERS = ("bench.handlers.flood_handlers",)
+ANSWER_WITHIN_S, RETRY_S = 60.0, 0.1
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,3 +82,16 @@ def running_cluster(
         with contextlib.suppress(QuorateError):
             cluster.down()
         shutil.rmtree(directory, ignore_errors=True)
+
+
+def executed(client: Client) -> int:
+    """Return the cluster's number of executed tasks, according to the most up-to-date node.
+
+    A benchmark may overload the machine until no node answers in time, so the nodes are then asked again.
+    """
+    deadline = time.monotonic() + ANSWER_WITHIN_S
+    while not (views := client.nodes()):
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"no node answered within {ANSWER_WITHIN_S:g} s: {client.failures}")
+        time.sleep(RETRY_S)
+    return max(view.executed for view in views)

@@ -105,6 +105,7 @@ def test_flood_benchmark_records_samples_and_draws_a_chart(
     assert said == flood_charts.NOT_INSTALLED or (tmp_path / "flood-waits-sleep.svg").exists()
 
 
+@pytest.mark.alone  # its backlog runs on 192 threads, as fast as the machine allows
 @pytest.mark.timeout(240)
 def test_probes_start_beside_the_backlog_in_every_fairness_case(kafka: str, tmp_path: Path) -> None:
     plan, values = fairness.Plan(runs=1, tasks=20_000, seconds=0.3, settle_s=0.1), latency.Values(list)
