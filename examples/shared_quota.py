@@ -56,7 +56,7 @@ def submit_work(client: Client, url: str, tokens_wanted: float) -> None:
 
 
 class Service(ThreadingHTTPServer):
-    """The API. It counts the requests of the last 60 seconds."""
+    """The API. It counts the requests of the last 60 seconds, and responds only while `may_respond` is set."""
 
     request_queue_size = 1000
 
@@ -65,6 +65,8 @@ class Service(ThreadingHTTPServer):
         self.recent: deque[tuple[float, str, int]] = deque()
         self.tokens = self.refused = 0
         self.first_s = float("inf")
+        self.may_respond = threading.Event()
+        self.may_respond.set()
         self._lock = threading.Lock()
 
     def admit(self, customer: str, tokens: int) -> bool:
@@ -92,11 +94,31 @@ class Request(BaseHTTPRequestHandler):
         _, customer, tokens = self.path.split("/")
         is_admitted = self.server.admit(customer, int(tokens))
         time.sleep(0.05 + int(tokens) / 2000)
+        self.server.may_respond.wait()
         self.send_response(HTTPStatus.OK if is_admitted else HTTPStatus.TOO_MANY_REQUESTS)
         self.end_headers()
 
     def log_message(self, *_: object) -> None:
         """Log nothing."""
+
+
+def kill_during_calls(cluster: LocalCluster, client: Client, service: Service) -> None:
+    """Hold back the service's responses until every started task has sent its request, and then kill a node.
+
+    A task that dies before its request is charged too, because the cluster cannot know whether it sent one. The service
+    would not see those tokens, so its total would depend on the moment of the kill.
+    """
+
+    def charged() -> int | None:
+        return next(limit.used for limit in client.limits().named if limit.subject == f"limit:{TOKENS.name}")
+
+    service.may_respond.clear()
+    deadline = time.monotonic() + 20  # less than the timeout of a request
+    while service.tokens != charged() and time.monotonic() < deadline:
+        time.sleep(0.05)
+    print("killing node1 while its tasks call the service", flush=True)
+    cluster.kill("node1")
+    service.may_respond.set()
 
 
 def main() -> int:
@@ -115,8 +137,7 @@ def main() -> int:
                 deadline = time.monotonic() + 60
                 while service.tokens < TOKENS.size / 3 and time.monotonic() < deadline:
                     time.sleep(0.01)
-                print("killing node1 while its tasks call the service", flush=True)
-                cluster.kill("node1")
+                kill_during_calls(cluster, client, service)
                 time.sleep(max(0.0, min(service.first_s, deadline) + 60 * options.minutes - time.monotonic()))
                 used = service.tokens
                 for queue in client.queues().queues:
