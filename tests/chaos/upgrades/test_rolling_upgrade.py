@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,6 +14,7 @@ from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
+from tests.waiting import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
 
@@ -38,10 +38,11 @@ def members(release: str, kafka: str, topic_prefix: str, tmp_path: Path) -> Iter
 
 
 def eventually(is_true: Callable[[], object], nodes: Sequence[VersionedNode]) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not is_true():
-        assert time.monotonic() < deadline, "\n".join(node.last_words() for node in nodes)
-        time.sleep(0.1)
+    try:
+        until(is_true, within_s=WITHIN_S)
+    except AssertionError as failure:
+        failure.add_note("\n".join(node.last_words() for node in nodes))
+        raise
 
 
 def await_ready(client: Client, nodes: Sequence[VersionedNode]) -> None:
