@@ -29,6 +29,7 @@ from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
 from tests.shared_broker import new_prefix
+from tests.waiting import WITHIN_S
 
 HANDLERS = ("tests.integration.web.page_handlers",)
 QUIET = ("--disable-background-networking", "--disable-component-update", "--disable-sync", "--no-first-run")
@@ -48,7 +49,7 @@ ALONE = NodeView(
     state_hash="",
     kafka="",
 )
-SIGHT_MS = 15_000  # nodes send updates every two seconds, and the machine may be busy
+SIGHT_MS = WITHIN_S * 1000
 
 
 @contextmanager
@@ -85,7 +86,7 @@ class Shop:
     def die(self, *files: str) -> list[int]:
         """Create one dead task per file, and return their keys."""
         group = self.client.submit_many("import_orders", [(file,) for file in files])
-        self.client.wait(group.keys, 30)
+        self.client.wait(group.keys, WITHIN_S)
         return list(group.keys)
 
     def doubt(self, orders: Sequence[int]) -> list[int]:

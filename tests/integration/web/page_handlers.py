@@ -44,7 +44,9 @@ def fetch_later(url: str, context: Context) -> str:
 
 @handler
 def report(day: str) -> None:
-    time.sleep(30)
+    """Run until the task is cancelled."""
+    while True:
+        time.sleep(30)
 
 
 @handler

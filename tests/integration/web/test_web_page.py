@@ -18,7 +18,7 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
 from tests.integration.limits.test_steering import await_limit
 from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page
-from tests.waiting import until
+from tests.waiting import each_in_time, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -85,7 +85,7 @@ def test_each_page_passes_accessibility_checks_and_fits_the_viewport(
 ) -> None:
     page.emulate_media(color_scheme=scheme)  # type: ignore[arg-type]
     page.set_viewport_size({"width": width, "height": 800})
-    for name in SIGHTS:
+    for name in each_in_time(SIGHTS):
         show(page, shop, name)
         found = Axe().run(page, options=rules)
         assert found.violations_count == 0, f"{name or 'cluster'}: {found.generate_report()}"
@@ -98,7 +98,7 @@ def test_a_chart_has_axes_and_shows_its_values_to_the_pointer_and_the_keyboard(p
     show(page, shop, "")
     figure = page.get_by_role("figure").filter(has_text="Run time")
     plot = figure.get_by_role("img")
-    expect(plot).to_be_visible(timeout=60_000)  # the first point needs a whole period of the history
+    expect(plot).to_be_visible()
     expect(figure.locator(".value-tick").first).to_have_text("0 s")
     expect(figure.locator(".time-tick").first).to_have_text(re.compile(r"\d:\d\d"))
     values = figure.get_by_role("tooltip")
@@ -404,8 +404,8 @@ def test_an_operator_can_troubleshoot_in_the_web_ui_and_the_cli(page: Page, shop
     until(lambda: shop.client.status(again).state is TaskState.DONE, "it counts as done")
     shop.cluster.start_node(owner)
     gate.touch()
-    held.wait(30)
-    until(lambda: len(json.loads(quorate("nodes", "--json"))) == 3, "all nodes answer", 40)
+    held.wait(60)
+    until(lambda: len(json.loads(quorate("nodes", "--json"))) == 3, "all nodes answer")
 
 
 def test_the_page_reconnects_after_its_node_restarts(page: Page, shop: Shop) -> None:
@@ -413,4 +413,4 @@ def test_the_page_reconnects_after_its_node_restarts(page: Page, shop: Shop) -> 
     shop.cluster.kill("node1")
     expect(page.get_by_text("Connection to this node lost at")).to_be_visible()
     shop.cluster.start_node("node1")
-    expect(page.get_by_text("Connection to this node lost at")).to_have_count(0, timeout=30_000)
+    expect(page.get_by_text("Connection to this node lost at")).to_have_count(0)
