@@ -12,6 +12,7 @@ from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import tasks_topic
+from tests.waiting import until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(480)]
 
@@ -43,7 +44,7 @@ def test_after_offsets_expire_new_tasks_start_promptly_and_none_reruns(
         [node] = before.up()["nodes"]
         try:
             with Client(node["api"], timeout_s=60) as client:
-                client.wait([one.key for one in client.submit_many("works", [(str(effects),)] * DONE)], 240)
+                until_finished(client, client.submit_many("works", [(str(effects),)] * DONE).keys)
         finally:
             before.down()
         topic = tasks_topic(topic_prefix)
