@@ -19,12 +19,12 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 
-from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
 from tests import cpu_shares
 
 HEAP_MB = 1536
-LOCK_S = 120.0
+LOCK_S = START_S + 60.0
 REQUEST_S = 60.0
 
 module_prefixes: list[str] = []  # what `new_prefix` has returned to the current test module

@@ -17,11 +17,10 @@ from pathlib import Path
 
 import psutil
 
-from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 from quorate.cluster.local.processes import send_signal
 
-START_S = 180.0  # a broker shares the cores with the other brokers, the nodes and the workload
 MULTI_BROKER_PROPERTIES = {
     "offsets.topic.replication.factor": "3",
     "transaction.state.log.replication.factor": "3",
@@ -57,7 +56,7 @@ class Brokers:
     def start(self) -> None:
         """Start the brokers that are not running. Raises `BrokerError`."""
         for broker in self._all:
-            broker.start(START_S)
+            broker.start()
 
     def stop(self) -> None:
         for broker in reversed(self._all):

@@ -30,6 +30,7 @@ __all__ = ["BrokerError", "DevBroker"]
 
 _HOST: Final = "127.0.0.1"
 _STARTED: Final = b"Kafka Server started"
+START_S: Final = 180.0  # long enough for a busy machine; a process that cannot start exits, and ends the wait
 _POLL_S: Final = 0.05
 _FORMAT_TIMEOUT_S: Final = 60.0
 _SETTINGS: Final = """\
@@ -153,7 +154,7 @@ class DevBroker:
         """The path of the broker's log file."""
         return self._dir / "broker.log"
 
-    def start(self, timeout_s: float = 60.0) -> str:
+    def start(self, timeout_s: float = START_S) -> str:
         """Start the broker and wait until it accepts clients. Does nothing if it is already running.
 
         Args:
@@ -199,7 +200,7 @@ class DevBroker:
         """Kill the broker with SIGKILL to simulate a crash. Its data is kept for `restart`."""
         self._signal_and_wait(signal.SIGKILL, 10.0)
 
-    def restart(self, timeout_s: float = 60.0) -> str:
+    def restart(self, timeout_s: float = START_S) -> str:
         """Stop the broker if it is running, and start it again with the same port and data.
 
         Args:

@@ -86,7 +86,7 @@ class Machines:
         server.bind((GATEWAY, 53))
         threading.Thread(target=serve_dns, args=(server, self.dns), daemon=True).start()
         os.environ.update(QUORATE_CA=str(folder / "certs/ca.crt"), QUORATE_TOKEN=TOKEN)
-        DevBroker(folder / "broker", port=9090, properties=BROKER).start(120)
+        DevBroker(folder / "broker", port=9090, properties=BROKER).start()
 
     def start(self, name):
         """Start a node on a machine with a new address, and publish that address."""
