@@ -22,7 +22,7 @@ import psutil
 
 from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.local.class_archive import archive_options, creating_archive
-from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.local.free_ports import accepts_connections, free_ports
 from quorate.cluster.local.kafka_jars import KAFKA_VERSION, BrokerError, find_java, kafka_jars
 from quorate.cluster.local.processes import await_exits, is_alive, running_process
 
@@ -303,7 +303,7 @@ class DevBroker:
                 reason = _last_line(self._log_since(log_start))
                 self.kill()
                 raise BrokerError(f"Kafka exited during startup ({reason}): see {self.log_path}.")
-            if _STARTED in self._log_since(log_start) and _accepts_connections(self.port):
+            if _STARTED in self._log_since(log_start) and accepts_connections(self.bootstrap):
                 return
             time.sleep(_POLL_S)
         self.kill()
@@ -346,14 +346,6 @@ def _require_free(port: int) -> None:
         raise BrokerError(
             f"Port {port} is in use: stop the process that uses it, or choose another port for the broker."
         ) from None
-
-
-def _accepts_connections(port: int) -> bool:
-    try:
-        socket.create_connection((_HOST, port), timeout=1.0).close()
-    except OSError:
-        return False
-    return True
 
 
 def _last_line(output: bytes) -> str:

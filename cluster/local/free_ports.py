@@ -1,4 +1,4 @@
-"""Reserves loopback ports for servers that are about to start.
+"""Reserves loopback ports for servers that are about to start, and tells when a server has started.
 
 A port that was merely probed may be taken before its server binds it, by another starting cluster or by an outgoing
 connection. Each port is therefore left in TIME_WAIT. For a minute this module sees it as taken, while servers can still
@@ -28,6 +28,16 @@ def free_ports(count: int) -> list[int]:
     if len(chosen) < count:
         raise Unavailable(f"fewer than {count} ports between {PORTS.start} and {PORTS.stop} are free")
     return chosen
+
+
+def accepts_connections(address: str) -> bool:
+    """Return whether a server listens at "host:port"."""
+    host, _, port = address.rpartition(":")
+    try:
+        socket.create_connection((host, int(port)), timeout=1.0).close()
+    except OSError:
+        return False
+    return True
 
 
 def _reserve(port: int) -> bool:

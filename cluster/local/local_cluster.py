@@ -33,7 +33,7 @@ from quorate.cluster.local.cluster_file import (
 )
 from quorate.cluster.local.dev_broker import START_S, BrokerError, DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
-from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.local.free_ports import accepts_connections, free_ports
 from quorate.cluster.local.node_command import HOST, node_command
 from quorate.cluster.local.processes import await_exits, children_of, send_signal
 from quorate.cluster.local.source_watch import has_modules
@@ -424,7 +424,12 @@ class LocalCluster:
         node["create_time"] = psutil.Process(child.pid).create_time()
 
     def _await_ready(self, state: dict[str, Any], deadline: float) -> None:
-        with Client(",".join(node["api"] for node in state["nodes"])) as client:
+        addresses = [node["api"] for node in state["nodes"]]
+        # Wait for the ports first, because a refused gRPC call costs CPU time that the starting nodes need.
+        for _ in polling(deadline - time.monotonic(), POLL_S):
+            if all(map(accepts_connections, addresses)) or not all(map(is_running, state["nodes"])):
+                break
+        with Client(",".join(addresses)) as client:
             for _ in polling(deadline - time.monotonic(), POLL_S):
                 views = client.nodes()
                 ready = {view.name for view in views if view.ready}
