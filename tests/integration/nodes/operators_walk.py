@@ -10,10 +10,9 @@ import os
 import signal
 import subprocess
 import sys
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -23,6 +22,7 @@ import pytest
 from quorate import Client
 from quorate.cluster.local.free_ports import free_ports
 from quorate.consensus import make_authority, make_node_certificate
+from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(250)]
 
@@ -44,13 +44,6 @@ with Client(timeout_s=20) as client:
         time.sleep(0.05)
 print(json.dumps([keys, failures]))
 """
-
-
-def until(is_so: Callable[[], object], what: str, within_s: float = WITHIN_S) -> None:
-    deadline = time.monotonic() + within_s
-    while not is_so():
-        assert time.monotonic() < deadline, f"not within {within_s:g} s: {what}"
-        time.sleep(0.05)
 
 
 @pytest.fixture
@@ -123,7 +116,7 @@ def test_a_rolling_restart_loses_no_submit_and_repeats_no_task(
 ) -> None:
     # Given an application on another host, and a long task
     for node in nodes:
-        until(lambda node=node: node.readiness() == "ok", "it is ready")
+        until(lambda node=node: node.readiness() == "ok", "it is ready", WITHIN_S)
     effects, stop, began, ended = (tmp_path / name for name in ("effects", "stop", "began", "ended"))
     effects.mkdir()
     apis, ca = ",".join(node.api for node in nodes), tmp_path / "ca.crt"
@@ -141,12 +134,12 @@ def test_a_rolling_restart_loses_no_submit_and_repeats_no_task(
             until(lambda node=node: node.readiness() in ("it is stopping", ""), "it says that it stops", LONG_S / 3)
             assert node.process.wait(LONG_S + 30) == 0
             node.start()
-            until(lambda node=node: node.readiness() == "ok", "it is back")
+            until(lambda node=node: node.readiness() == "ok", "it is back", WITHIN_S)
         stop.touch()
         keys, failures = json.loads(application.communicate(timeout=60)[0])
         # Then
         assert failures == []
         assert len(keys) > 100
-        client.wait([key, *keys], WITHIN_S)
+        until_finished(client, [key, *keys], WITHIN_S)
     assert ended.read_text() == "1"
     assert {int(file.name): len(file.read_text().splitlines()) for file in effects.iterdir()} == dict.fromkeys(keys, 1)
