@@ -178,6 +178,7 @@ def test_no_task_overtakes_a_refused_one_and_a_delay_is_refused(cluster: Ordered
         cluster.submit("step", delay_s=5)
 
 
+@pytest.mark.alone
 def test_a_full_order_refuses_submits_delays_no_other_and_can_be_purged(cluster: Ordered) -> None:
     client, first = cluster.client, cluster.submit("fails_until", str(cluster.gate))
     with pytest.raises(Exhausted, match="10,000 unfinished tasks") as refused:

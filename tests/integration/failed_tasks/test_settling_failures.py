@@ -92,6 +92,7 @@ def test_all_submits_of_a_value_get_one_key_while_the_leader_is_killed(group: Gr
     assert group.ran() == set(first)
 
 
+@pytest.mark.alone
 def test_repeating_an_interrupted_bulk_retry_retries_each_task_once(group: Group, tmp_path: Path) -> None:
     # Given
     repaired = tmp_path / "pump"

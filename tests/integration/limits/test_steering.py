@@ -431,6 +431,7 @@ def test_nodes_latency_shows_every_link(steered: Steered) -> None:
     assert [line.split()[1] for line in run().splitlines() if "│ node" in line] == ["node1", "node2", "node3"]
 
 
+@pytest.mark.alone
 def test_a_flood_from_one_tenant_does_not_delay_another_tenant(steered: Steered) -> None:
     measured = steered.client.submit_many("fetch", range_of(50))  # lets the nodes measure the handler's cost
     until_finished(steered.client, measured.keys, WITHIN_S)
