@@ -29,7 +29,7 @@ from quorate.cluster.values.log.topics import all_topics, owner_topic, results_t
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
 from tests.deleted_records import delete_below
-from tests.waiting import until
+from tests.waiting import restart_timeout, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -38,13 +38,11 @@ WITHIN_S = 60.0
 
 
 def until_there(file: Path, word: str) -> None:
-    deadline = time.monotonic() + WITHIN_S
-    while not (file.exists() and word in file.read_text()):
-        assert time.monotonic() < deadline, f"{file.name} has no {word}"
-        time.sleep(0.05)
+    until(lambda: file.exists() and word in file.read_text(), f"{file.name} has {word}")
 
 
 def quorate(*words: object) -> subprocess.CompletedProcess[str]:
+    restart_timeout()  # each command has a timeout of its own
     command = [str(word) for word in (Path(sys.executable).with_name("quorate"), *words)]
     return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
