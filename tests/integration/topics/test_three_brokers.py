@@ -60,6 +60,7 @@ def test_topics_get_three_replicas_even_if_one_broker_starts_first(
     assert {one.copies for one in survey(trio.address, topic_prefix, nodes=3)} == {3}
 
 
+@pytest.mark.alone
 def test_no_task_is_lost_when_a_broker_dies(
     trio: Trio, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -75,9 +76,8 @@ def test_no_task_is_lost_when_a_broker_dies(
         kafka=trio.address,
         prefix=topic_prefix,
     )
-    apis = [node["api"] for node in cluster.up()["nodes"]]
     try:
-        with Client(",".join(apis), timeout_s=WITHIN_S) as client:
+        with Client(",".join(node["api"] for node in cluster.up()["nodes"]), timeout_s=WITHIN_S) as client:
             # When one dies while tasks are submitted and run
             keys = [one.key for one in client.submit_many("works", [(str(effects),)] * (TASKS // 2))]
             trio.brokers[1].kill()

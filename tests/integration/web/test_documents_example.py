@@ -94,6 +94,7 @@ def test_a_document_shows_why_it_was_not_indexed(web: TestClient, memory: Memory
     assert f"task {chunk} had to succeed first and was cancelled" in web.get("/acme/documents/pets").json()["error"]
 
 
+@pytest.mark.alone
 def test_every_document_is_searchable_after_a_node_dies_during_the_ingest(
     service: ModuleType, web: TestClient, kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
