@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.local.dev_broker import START_S
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.formats.envelope import Envelope, encode_key
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
@@ -59,7 +60,7 @@ class QueuedCluster:
         for name in names:
             self.local.start_node(name)
         with Client(",".join(self.nodes[name]["api"] for name in names)) as client:
-            until(lambda: sum(view.ready for view in client.nodes()) == len(names), f"{names} are ready", WITHIN_S)
+            until(lambda: sum(view.ready for view in client.nodes()) == len(names), f"{names} are ready", START_S)
         until(lambda: [len(self.owned(name)) for name in VOTERS] == [PARTITIONS // 3] * 3, "partitions are shared")
 
     def reset(self) -> None:
