@@ -15,8 +15,8 @@ SEEDS ?= 100
 WORLD ?= simulation
 JOBS ?= $(shell nproc)
 MINUTES ?= 2
-# Tests with real processes also wait, so three files keep two cores busy.
-CONCURRENT_FILES ?= 3
+# Each file needs a core. With less, its nodes lose their leases and repeat their work.
+CONCURRENT_FILES ?= 2
 # SLOW=1 adds the tests marked `slow`, and DURATIONS=1 updates tests/durations.json.
 UNLESS_SLOW = $(if $(SLOW),, and not slow)
 REPORT_DURATIONS = --durations=30 $(if $(DURATIONS),--record-durations)
