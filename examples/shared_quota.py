@@ -16,6 +16,7 @@ from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from quorate import Client, Limit, handler, new_task
+from quorate.cluster.local.dev_broker import START_S
 from quorate.cluster.local.local_cluster import LocalCluster
 
 TOKENS = Limit("llm-tokens", rate=90_000, per="minute", weighted=True)
@@ -132,7 +133,7 @@ def main() -> int:
         prefix = f"quota{random.getrandbits(32)}"
         cluster = LocalCluster(folder, 3, ["examples.shared_quota"], kafka=options.kafka, prefix=prefix)
         try:
-            with Client(",".join(node["api"] for node in cluster.up()["nodes"])) as client:
+            with Client(",".join(node["api"] for node in cluster.up(START_S)["nodes"])) as client:
                 submit_work(client, f"http://127.0.0.1:{service.server_port}", 2 * quota)
                 deadline = time.monotonic() + 60
                 while service.tokens < TOKENS.size / 3 and time.monotonic() < deadline:

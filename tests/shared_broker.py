@@ -69,4 +69,4 @@ def remove(folder: Path) -> None:
 
 if __name__ == "__main__":
     cpu_shares.join(Path(sys.argv[2]), os.getpid())
-    DevBroker(Path(sys.argv[1]), heap_mb=HEAP_MB).start()
+    DevBroker(Path(sys.argv[1]), heap_mb=HEAP_MB).start(START_S)

@@ -56,7 +56,7 @@ class Brokers:
     def start(self) -> None:
         """Start the brokers that are not running. Raises `BrokerError`."""
         for broker in self._all:
-            broker.start()
+            broker.start(START_S)
 
     def stop(self) -> None:
         for broker in reversed(self._all):

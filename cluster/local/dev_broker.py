@@ -154,7 +154,7 @@ class DevBroker:
         """The path of the broker's log file."""
         return self._dir / "broker.log"
 
-    def start(self, timeout_s: float = START_S) -> str:
+    def start(self, timeout_s: float = 60.0) -> str:
         """Start the broker and wait until it accepts clients. Does nothing if it is already running.
 
         Args:
@@ -200,7 +200,7 @@ class DevBroker:
         """Kill the broker with SIGKILL to simulate a crash. Its data is kept for `restart`."""
         self._signal_and_wait(signal.SIGKILL, 10.0)
 
-    def restart(self, timeout_s: float = START_S) -> str:
+    def restart(self, timeout_s: float = 60.0) -> str:
         """Stop the broker if it is running, and start it again with the same port and data.
 
         Args:

@@ -31,7 +31,7 @@ from quorate.cluster.local.cluster_file import (
     process_of,
     read_state,
 )
-from quorate.cluster.local.dev_broker import START_S, BrokerError, DevBroker
+from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
 from quorate.cluster.local.free_ports import accepts_connections, free_ports
 from quorate.cluster.local.node_command import HOST, node_command
@@ -45,6 +45,7 @@ from quorate.executor.internal_api import needs_linux
 
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
 SHARED_SETTINGS = ("workers", "prefix", "guarantee", "result_ttl_s", "voters")  # named alike in `cluster.json`
+READY_S = 60.0
 STOP_S = 15.0  # longer than the 10 s that a node allows for its own graceful shutdown
 POLL_S = 0.1
 LOCK_S = 90.0  # longer than one `up` usually takes
@@ -153,7 +154,7 @@ class LocalCluster:
         with self._locked():
             return description_of(self._load_or_plan())
 
-    def up(self, timeout_s: float = START_S) -> dict[str, Any]:
+    def up(self, timeout_s: float = READY_S) -> dict[str, Any]:
         """Start the broker and any nodes that are not running, and wait until every node is ready.
 
         Args:

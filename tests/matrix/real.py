@@ -16,6 +16,7 @@ from dataclasses import dataclass, field
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
+from quorate.cluster.local.dev_broker import START_S
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import NewTask, TaskState
 from quorate.executor import Guarantee, encode_arguments
@@ -188,7 +189,7 @@ class CellRunner:
             case Fault.BROKER_KILLED:
                 cluster.broker.kill()
                 held.release()
-                cluster.broker.restart()
+                cluster.broker.restart(START_S)
             case Fault.ALL_KILLED:
                 cluster.kill(NAMES)
                 for name in NAMES:

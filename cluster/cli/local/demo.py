@@ -31,7 +31,7 @@ from rich.table import Column, Table
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
 from quorate.cluster.local.audit import AuditResult, audit_tasks
-from quorate.cluster.local.dev_broker import BrokerError, DevBroker
+from quorate.cluster.local.dev_broker import START_S, BrokerError, DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
 from quorate.cluster.values.errors import QuorateError, Unavailable
@@ -171,7 +171,7 @@ def _run(folder: Path, nodes: int, console: Console) -> Report:
         console.print(f"Starting {nodes} nodes ...")
         cluster = LocalCluster(folder, nodes, kafka=kafka, prefix=PREFIX)
         cleanup.callback(cluster.down)
-        addresses = {node["name"]: node["api"] for node in cluster.up()["nodes"]}
+        addresses = {node["name"]: node["api"] for node in cluster.up(START_S)["nodes"]}
         with Client(",".join(addresses.values())) as client:
             started = time.monotonic()
             keys, without_leader_s = _run_job(cluster, client, addresses, files, database, console)

@@ -14,7 +14,7 @@ from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, rep
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.cluster_file import is_running, read_state
-from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.local.source_watch import SourceWatch
@@ -109,7 +109,7 @@ def up(
             download_note = "" if kafka or has_kafka() else " (downloading Kafka first)"
             echo(f"starting the cluster in {directory}{download_note} ...", err=True)
         try:
-            description = cluster.up()
+            description = cluster.up(START_S)
         except KeyboardInterrupt:
             raise error_exit(
                 f"interrupted; processes that had started are still running: stop them with `quorate down --dir {directory}`",

@@ -13,7 +13,7 @@ from pathlib import Path
 import psutil
 
 from quorate import Client
-from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.node_command import QUORATE
 from quorate.consensus import make_authority, make_node_certificate
 from tests.waiting import until
@@ -86,7 +86,7 @@ class Machines:
         server.bind((GATEWAY, 53))
         threading.Thread(target=serve_dns, args=(server, self.dns), daemon=True).start()
         os.environ.update(QUORATE_CA=str(folder / "certs/ca.crt"), QUORATE_TOKEN=TOKEN)
-        DevBroker(folder / "broker", port=9090, properties=BROKER).start()
+        DevBroker(folder / "broker", port=9090, properties=BROKER).start(START_S)
 
     def start(self, name):
         """Start a node on a machine with a new address, and publish that address."""
