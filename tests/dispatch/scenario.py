@@ -279,10 +279,10 @@ def lending(seed: int) -> Scenario:
 
 def lending_at_handover(seed: int) -> Scenario:
     """Return a handover while loans are on their way to the ledger."""
-    submits = [Submit(PLAIN, 1.0, run_s=0.3) for _ in range(12)]
-    changes = [Change(1.025, "drain", seed % 2)]
+    submits = [Submit(PLAIN, 1.0, run_s=0.3) for _ in range(24)]
+    changes = [Change(1.01 + seed % 5 * 0.02, "drain", seed % 2)]
     return Scenario(
-        seed=seed, submits=submits, changes=changes, nodes=5, non_voters=3, partitions=1, slots=2, lag_s=0.4
+        seed=seed, submits=submits, changes=changes, nodes=10, non_voters=8, partitions=1, slots=2, lag_s=0.4
     )
 
 

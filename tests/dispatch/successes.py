@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.flow import gathering
@@ -16,8 +17,9 @@ if TYPE_CHECKING:
     from tests.dispatch.world import World
 
 SLACK_S = 0.03  # the turns of the executor and the flow thread
-GATHER_S, FRESH_S = 0.1, 0.45
+GATHER_S, FRESH_GATHER_S, FRESH_S = 0.1, 0.25, 0.45
 ANNOUNCED_S = 0.4  # by then every node knows of a wait
+LEARNED_S = 1.5  # this long after an awaited task has ended, the nodes know that its handler is awaited
 AWAITED_EVERY = 5
 
 
@@ -27,6 +29,8 @@ class SuccessChecker:
         self._ended_s: dict[tuple[Node, int], float] = {}
         self._awaited_s: dict[int, float] = {}
         self._started_s: dict[int, float] = {}
+        self._waiters: dict[int, Node] = {}
+        self._lessons: dict[tuple[Node, str], list[tuple[float, Node, Node]]] = {}  # when, the waiter and the runner
 
     def started(self, key: int) -> None:
         """Let a caller wait for some tasks, on one of the voters, which are connected to all nodes."""
@@ -34,7 +38,9 @@ class SuccessChecker:
         self._started_s[key] = world.now
         voters = world.living()[: world.scenario.nodes]
         if key % AWAITED_EVERY == 0 and voters:
-            voters[key // AWAITED_EVERY % len(voters)].flow._tasks.gathering.note_wait([key], world.now)
+            voter = self._waiters[key] = voters[key // AWAITED_EVERY % len(voters)]
+            if voter.flow._tasks.gathering.note_wait([key], world.now):
+                voter.inbox.wake()
             self._awaited_s[key] = world.now
 
     def ended(self, node: Node, key: int) -> None:
@@ -46,19 +52,28 @@ class SuccessChecker:
         ended_s = self._ended_s.pop((node, key), None)
         if ended_s is None or world.invariants.has_faults or node.workers.is_remote or key not in world.submits:
             return ""
-        delay_s, why = world.now - ended_s, self._why_urgent(key, ended_s)
+        handler = world.submits[key].handler
+        if ended_s - self._awaited_s.get(key, -math.inf) < gathering.AWAITED_S:
+            for other in world.living():
+                if other is node or other.is_voter or node.is_voter:
+                    self._lessons.setdefault((other, handler), []).append((world.now, self._waiters[key], node))
+        is_awaited = any(
+            at_s + LEARNED_S < ended_s and all(each.is_alive and not each.is_stopping for each in teachers)
+            for at_s, *teachers in self._lessons.get((node, handler), ())
+        )
+        delay_s, why = world.now - ended_s, self._why_urgent(key, ended_s, is_awaited)
         world.invariants.checks["gathered"] += delay_s > SLACK_S
-        if delay_s > SLACK_S + (0.0 if why else GATHER_S):
+        if delay_s > SLACK_S + (0.0 if why else GATHER_S if is_awaited else FRESH_GATHER_S):
             return f"success held back: key {key} for {delay_s:.3f} s on {node.name}, which is {why or 'too long'}"
         return ""
 
-    def _why_urgent(self, key: int, ended_s: float) -> str:
+    def _why_urgent(self, key: int, ended_s: float, has_awaited_handler: bool) -> str:
         world, task = self._world, self._world.submits[key]
         reasons = {
             "ordered": task.order,
             "at-most-once": world.invariants.guarantee(key) is Guarantee.AT_MOST_ONCE,
             "awaited": ANNOUNCED_S < ended_s - self._awaited_s.get(key, ended_s) < gathering.AWAITED_S,
-            "fresh": ended_s - task.at_s < FRESH_S and self._had_no_backlog(key, task),
+            "fresh": has_awaited_handler and ended_s - task.at_s < FRESH_S and self._had_no_backlog(key, task),
         }
         return next((name for name, holds in reasons.items() if holds), "")
 
@@ -74,7 +89,7 @@ def backlog(seed: int, run_s: float, **options: Any) -> Scenario:
     return Scenario(seed=seed, submits=submits, slots=2, handlers={PLAIN: options})
 
 
-_can_wait = Gathering.can_wait
+_can_wait, _announcement = Gathering.can_wait, Gathering.announcement
 
 
 def _ignoring(change: Any) -> tuple[Any, str, Any]:
@@ -86,7 +101,24 @@ def _unordered(record: Any) -> Any:
 
 
 def _fresh_beside_long(seed: int) -> Scenario:
-    return Scenario(seed=seed, submits=[Submit(PLAIN, 0.0, run_s=5.0), Submit(PLAIN, 3.0)], nodes=1)
+    submits = [Submit(PLAIN, 0.0, run_s=9.0), *(Submit(PLAIN, 2.0 + number / 2) for number in range(12))]
+    return Scenario(seed=seed, submits=submits, nodes=1)
+
+
+def _many_waits(seed: int) -> Scenario:
+    """Return a backlog whose waits begin and end between two summaries."""
+    return replace(backlog(seed, 0.45), slots=6)
+
+
+def _trickle(seed: int) -> Scenario:
+    return Scenario(seed=seed, submits=[Submit(PLAIN, 2.0 + number / 3) for number in range(24)])
+
+
+def _announcing(change: Any) -> tuple[Any, str, Any]:
+    def announcement(self: Gathering, now: float, executed: Any) -> Any:
+        return (message := _announcement(self, now, executed)) and change(message)
+
+    return Gathering, "announcement", announcement
 
 
 def _two_orders(seed: int) -> Scenario:
@@ -97,7 +129,10 @@ def _two_orders(seed: int) -> Scenario:
 HELD = "success held back"
 GATHERING_MUTANTS = {
     "a-success-is-gathered-too-long": Mutant((gathering, "GATHER_S", 1.0), HELD, lambda seed: backlog(seed, 0.3)),
+    "a-fresh-success-is-gathered-too-long": Mutant((gathering, "FRESH_GATHER_S", 1.0), HELD, _trickle),
+    "a-handler-is-never-awaited": Mutant((gathering, "HANDLER_AWAITED_S", 0.0), HELD, _trickle),
+    "an-awaited-handler-is-not-shared": Mutant(_announcing(lambda sent: sent._replace(handlers=())), HELD, _trickle),
     "a-fresh-task-is-gathered": Mutant((gathering, "FRESH_S", 0.0), HELD, _fresh_beside_long),
     "an-ordered-task-is-gathered": Mutant(_ignoring(_unordered), HELD, _two_orders),
-    "a-wait-is-not-announced": Mutant((gathering, "ANNOUNCE_AFTER_S", 60.0), HELD, lambda seed: backlog(seed, 0.6)),
+    "a-wait-is-not-announced": Mutant((gathering, "ANNOUNCE_AFTER_S", 60.0), HELD, _many_waits),
 }

@@ -31,7 +31,7 @@ from quorate.cluster.node.dependencies.verdict import (
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Vanished
+from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Vanished, Watch
 from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES
@@ -153,7 +153,7 @@ class Dependents:
         finished = [
             offset for offset, is_over in zip(group.offsets, self._ledger.executed(keys), strict=True) if is_over
         ]
-        skipped = set(finished)
+        skipped, watched = set(finished), list[int]()
         for at, (offset, value) in enumerate(zip(group.offsets, group.values, strict=True)):
             if offset in skipped:
                 continue
@@ -162,6 +162,7 @@ class Dependents:
             match verdict:
                 case Wait(key=key):
                     self._watched.add(key)
+                    watched.append(key)
                     self._add(self._by_unfinished, key, subqueue, offset, group.keys[at] + value)
                 case WaitForRetry(key=key):
                     self._add(self._by_dead, key, subqueue, offset, group.keys[at] + value)
@@ -169,6 +170,8 @@ class Dependents:
                     starting.append(at)
                 case _:
                     ending.setdefault(verdict, []).append(at)
+        if watched:
+            self._delivery.out.append(Watch(watched))
         if starting:
             self._index.release(subqueue, select(group, starting), now, wall_ms)
         for verdict, positions in ending.items():

@@ -87,7 +87,14 @@ class RequestPermits(NamedTuple):
 
 
 class Hurry(NamedTuple):
-    """Do not gather the outcomes of these tasks, because a caller on another node waits for them."""
+    """Apply another node's `Awaited` message, so that the outcomes that it waits for are not gathered."""
+
+    keys: Sequence[int]
+    handlers: Sequence[str] = ()
+
+
+class Watch(NamedTuple):
+    """Note that dependents have started to wait for these tasks, whose outcomes should not be gathered."""
 
     keys: Sequence[int]
 
@@ -137,6 +144,7 @@ Effect = (
     | Propose
     | RequestPermits
     | Hurry
+    | Watch
     | Permit
     | Withdraw
     | TierResult

@@ -74,9 +74,10 @@ class Holding(NamedTuple):
 
 
 class Awaited(NamedTuple):
-    """Any node's notice that a caller waits for these tasks, so that their outcomes must not be held back."""
+    """Any node's notice of the tasks and the handlers that are waited for (`flow/gathering.py`)."""
 
     keys: Sequence[int]
+    handlers: Sequence[str] = ()
 
 
 Message = Offers | Ask | Loan | Settle | Holding | Awaited
@@ -124,6 +125,8 @@ def _message(fields: Any) -> Message | None:
             return Settle(number, finished, returned)
         case ["Holding", numbers, *_] if _are_counts(numbers):
             return Holding(numbers)
+        case ["Awaited", keys, list(handlers), *_] if _are_counts(keys) and {*map(type, handlers)} <= {str}:
+            return Awaited(keys, handlers)
         case ["Awaited", keys, *_] if _are_counts(keys):
             return Awaited(keys)
     return None

@@ -200,8 +200,8 @@ class TaskQueues:
                 self._borrow(peer, message)
             case loans.Settle() | loans.Holding():
                 self._lender.receive(peer, message, now)
-            case loans.Awaited(keys=keys):
-                return [*self._take_instructions(), Hurry(keys)]
+            case loans.Awaited(keys=keys, handlers=handlers):
+                return [*self._take_instructions(), Hurry(keys, handlers)]
         return self._take_instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:

@@ -47,9 +47,10 @@ from quorate.cluster.node.dispatch.instructions import (
     Send,
     TierResult,
     Vanished,
+    Watch,
     Withdraw,
 )
-from quorate.cluster.node.dispatch.loan_messages import Awaited, encode_message
+from quorate.cluster.node.dispatch.loan_messages import encode_message
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.inbox import (
     CostCorrections,
@@ -238,10 +239,10 @@ class FlowThread:
         tasks, queues = self._tasks, self._queues
         self._is_connected = tasks.state.is_connected = not self._connection.is_cut_off
         tasks.state.is_drained = self.is_drained or tasks.is_stopping
+        tasks.needs_slots = True  # a task that ends from now on may have been counted as running
         self._permits.account.tick(now, wall_ms)
         tasks.apply_cancellations(now)
-        if awaited := tasks.gathering.announcement(now, self._context.ledger.executed):
-            self._execute([Send(peer, encode_message(Awaited(awaited))) for peer in tasks.state.peers()], now)
+        tasks.gathering.apply_waits(now)
         for item in items:
             self._handle_item(item, now, wall_ms)
         for copy, positions in self._copies.stored(now):
@@ -261,6 +262,9 @@ class FlowThread:
         if self._permits and self._permits.is_look_due(now):
             with suppress(ExecutorError):  # the units stay held until the next look, or until the runs end
                 self._context.executor.report_running(lambda running: self._inbox.put(Running(running)))
+        if (awaited := tasks.gathering.announcement(now, self._context.ledger.executed)) is not None:
+            self._execute([Send(peer, encode_message(awaited)) for peer in tasks.state.peers()], now)
+        tasks.needs_slots = queues.has_candidates()
         self._publish(now)
 
     def _may_start(self) -> bool:
@@ -351,8 +355,10 @@ class FlowThread:
                 self._context.ledger.command_future(command)
             case RequestPermits(number=number, command=command):
                 self._context.ledger.command_future(command).add_done_callback(partial(self._answered, number))
-            case Hurry(keys=keys):
-                tasks.gathering.awaited(keys, now)
+            case Hurry(keys=keys, handlers=handlers):
+                tasks.gathering.awaited(keys, now, handlers)
+            case Watch(keys=keys):
+                tasks.gathering.note_dependencies(keys, now)
             case Permit(keys=keys):
                 tasks.permit(keys, now)
             case Withdraw(keys=keys, has_expired=has_expired):

@@ -57,6 +57,7 @@ class TasksInFlight:
         classifier: Decodes dispatched records, and decides which need a claim.
         settled: The records whose tasks have finished or were given back. The caller reads and clears this list.
         gathering: The successes that have not been passed to `life` yet.
+        needs_slots: Whether a queued task may be waiting for a slot. The flow thread sets this after each turn.
         is_stopping: True once the node is stopping, after which nothing is offered to the executor.
     """
 
@@ -86,7 +87,8 @@ class TasksInFlight:
             lane_of=self.state.lane,
         )
         self.settled = self._driver.settled
-        self.gathering = Gathering()
+        self.gathering = Gathering(self.life.record)
+        self.needs_slots = True
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_executor_full = False
         self._received_s = 0.0  # at the last `receive`; the outcomes in the next turn are no older
@@ -149,9 +151,9 @@ class TasksInFlight:
     def done(self, keys: Sequence[int], run_s: Mapping[int, float], now: float) -> None:
         """Handle runs that returned None. `run_s` has the run times of those that took a millisecond or more."""
         self._cancels.ended(keys)
-        if self._can_gather(keys, now):
+        if self._gathers(keys, now):
             self.gathering.add(
-                (Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys), self._received_s
+                (Outcome(key, key, Status.DONE, wall_s=run_s.get(key, 0.0)) for key in keys), self._received_s, now
             )
         else:
             self._driver.succeeded(keys, run_s, now)
@@ -159,8 +161,8 @@ class TasksInFlight:
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
         """Handle any other outcomes of runs and checks."""
         self._cancels.ended([outcome.key for outcome in outcomes if outcome.status is not Status.RETURNED])
-        if self._can_gather(successes_of(outcomes), now):
-            self.gathering.add(outcomes, self._received_s)
+        if self._gathers(successes_of(outcomes), now):
+            self.gathering.add(outcomes, self._received_s, now)
         else:
             self._driver.ended(outcomes, now)
 
@@ -168,8 +170,16 @@ class TasksInFlight:
         """Return whether these successes can wait for the next turn, without holding up a permit or a worker."""
         if not self._can_gather(keys, self._received_s) or any(map(self.state.permits.__contains__, keys)):
             return False
+        if not (self.needs_slots or self._pending):
+            return True
         capacity, tasks = self._executor.capacity(), (each.task for each in filter(None, map(self.life.record, keys)))
         return all(capacity.is_stocked(*name) for name in {(task.handler, task.kind) for task in tasks})
+
+    def _gathers(self, keys: Sequence[int], now: float) -> bool:
+        """Note these successes, and return whether to gather them."""
+        if len(keys) < GATHERED_MAX:
+            self.gathering.succeeded(filter(None, map(self.life.record, keys)), now)
+        return self._can_gather(keys, now)
 
     def _can_gather(self, keys: Sequence[int], now: float) -> bool:
         """Return whether nothing is waiting for these successes: no caller, successor or cancellation."""
@@ -237,8 +247,8 @@ class TasksInFlight:
         `has_mark_waiters` says whether anything may be waiting for a mark, such as a client that wants a result.
         `has_backlog` says whether more tasks are waiting to start on this node.
         """
-        is_last = not has_backlog and len(self.gathering.outcomes) >= len(self.life)  # no further success can join
-        if now >= self.gathering.due_s or is_last or self.is_stopping:
+        is_last = not has_backlog and len(self.gathering.outcomes) >= len(self.life)  # no other task is in flight
+        if now >= self.gathering.due_s or (is_last and not self.gathering.are_fresh) or self.is_stopping:
             self._release_gathered(now)
         self._driver.send(now, has_mark_waiters=has_mark_waiters or self.is_stopping)
         self._offer(now)
