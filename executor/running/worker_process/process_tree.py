@@ -118,6 +118,10 @@ class TreeMeter:
 
     def __init__(self, starter: Callable[[Process], int | None]) -> None:
         self._starter = starter
+        self.restart()
+
+    def restart(self) -> None:
+        """Leave the time until now out of the next reading."""
         self._read_s, self._busy_s = time.monotonic(), _own_busy_s()
 
     def read(self) -> TreeUsage:

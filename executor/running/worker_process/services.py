@@ -73,6 +73,7 @@ class WorkerServices:
         for message in messages:
             if message[0] == "run":
                 first_number, tasks = message[1], message[2]
+                self.side_thread.tasks_arrived()
                 yield first_number, tasks
             elif message[0] == "load":
                 self.resolver.announce(message[1])

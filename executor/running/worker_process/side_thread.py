@@ -2,6 +2,9 @@
 
 Only this thread writes to the control socket; other threads queue messages and wake it. It never waits for a task, so a
 worker whose handlers hang still sends heartbeats, follows commands and can exit.
+
+Each heartbeat costs the node a turn of its executor. The thread of a worker without tasks or programs therefore
+*dozes*: it sends heartbeats rarely, until the next task arrives.
 """
 
 from __future__ import annotations
@@ -30,6 +33,7 @@ from quorate.executor.running.worker_process.reporting.thread_clocks import Thre
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
 
 BEAT_EVERY_S = 0.5
+DOZING_BEAT_EVERY_S = 10.0  # keeps the node's reading of the worker's memory current
 PROBE_S = 0.001  # the length of the sleep in `_probe`
 BROKEN_EXIT_CODE = 70
 
@@ -39,12 +43,15 @@ class WorkerForm(Protocol):
 
     `tick` is called every `tick_interval_s` for periodic work, such as enforcing timeouts. `recall` gives back tasks
     that have not started. Each heartbeat reports `blocking_task`: the task that blocks the event loop, or 0.
+    While `is_idle`, the form has no task and needs no tick.
     """
 
     @property
     def tick_interval_s(self) -> float: ...
     @property
     def blocking_task(self) -> int: ...
+    @property
+    def is_idle(self) -> bool: ...
 
     def recall(self, numbers: list[int]) -> list[int]: ...
     def cancel(self, number: int, why: type[TaskCancelled | ShutdownInterrupt]) -> None: ...
@@ -77,6 +84,7 @@ class SideThread:
         self._messages: deque[list[object]] = deque()
         self._received: deque[Message] = deque()  # commands, which wait here until a form is attached
         self._sent = threading.Event()
+        self._has_new_tasks = self._was_idle = self._is_dozing = False
         self._form: WorkerForm | None = None
         self._drain: Callable[[], None] = lambda: None
         self._thread = threading.Thread(target=self._run, name="side", daemon=True)
@@ -103,6 +111,12 @@ class SideThread:
         self.post(message)
         self._sent.wait(timeout_s)
 
+    def tasks_arrived(self) -> None:
+        """Resume the ticks and heartbeats if the thread is dozing. Any thread can call this."""
+        self._has_new_tasks = True
+        if self._is_dozing:
+            self.wake()
+
     def wake(self) -> None:
         with contextlib.suppress(BlockingIOError):
             os.eventfd_write(self._wakeup, 1)
@@ -125,7 +139,11 @@ class SideThread:
         reader, clocks, tree = FrameReader(), ThreadClocks(), TreeMeter(self._programs.starter)
         next_beat_s = next_tick_s = time.monotonic() + BEAT_EVERY_S
         while True:
-            wait_s = max(0.0, min(next_beat_s, next_tick_s) - time.monotonic())
+            if self._is_dozing and self._has_new_tasks:  # checked before each wait, in case no wakeup was sent
+                self._is_dozing = False
+                tree.restart()
+                next_beat_s = time.monotonic() + BEAT_EVERY_S / 2
+            wait_s = max(0.0, (next_beat_s if self._is_dozing else min(next_beat_s, next_tick_s)) - time.monotonic())
             for descriptor, _ in poller.poll(wait_s * 1000 + 1):
                 if descriptor == self._wakeup:
                     with contextlib.suppress(BlockingIOError):
@@ -145,15 +163,23 @@ class SideThread:
                 # The form may have shortened its interval since the tick was scheduled.
                 next_tick_s = min(next_tick_s, now_s + form.tick_interval_s)
                 if now_s >= next_beat_s:
-                    self._probe(clocks)
-                    own = resident_bytes(os.getpid()), self.probe_s, form.blocking_task
-                    self._messages.append(["beat", *own, *tree.read()])
-                    if texts := self._output.unfinished():
-                        self._messages.append(["output", texts])
-                    next_beat_s = now_s + BEAT_EVERY_S
+                    self._beat(form, clocks, tree)
+                    next_beat_s = now_s + (DOZING_BEAT_EVERY_S if self._is_dozing else BEAT_EVERY_S)
             else:  # the handlers are still loading
                 next_beat_s = next_tick_s = now_s + BEAT_EVERY_S
             self._send()
+
+    def _beat(self, form: WorkerForm, clocks: ThreadClocks, tree: TreeMeter) -> None:
+        """Queue a heartbeat, and start dozing if the worker has had nothing to do since the last one."""
+        had_tasks, self._has_new_tasks = self._has_new_tasks, False
+        is_idle = form.is_idle
+        self._probe(clocks)
+        usage = tree.read()
+        self._messages.append(["beat", resident_bytes(os.getpid()), self.probe_s, form.blocking_task, *usage])
+        if texts := self._output.unfinished():
+            self._messages.append(["output", texts])
+        self._is_dozing = is_idle and self._was_idle and not (had_tasks or usage.tasks)
+        self._was_idle = is_idle
 
     def _handle_command(self, form: WorkerForm, message: Message) -> None:
         match message:

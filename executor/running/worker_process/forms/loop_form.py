@@ -49,6 +49,7 @@ class LoopForm:
     """
 
     tick_interval_s = TICK_S
+    is_idle = False  # a callback can block the loop without any task, and only a tick notices that
 
     def __init__(self, services: WorkerServices, *, slots: int) -> None:
         self.blocking_task = 0

@@ -66,6 +66,7 @@ class ProcessForm:
         self._meter = Meter(is_alone=True)
         self._lock = threading.Lock()
         self._recalled: set[int] = set()
+        self._has_tasks = False
         self._last_started = 0  # the highest task number that has started
         self._current: HandlerCall | None = None
         self._variables = copy_context()  # the context variables of the current run
@@ -81,7 +82,9 @@ class ProcessForm:
     def serve(self) -> None:
         """Run tasks until the input is closed."""
         for first_number, tasks in self._services.receive():
+            self._has_tasks = True
             self._run(first_number, tasks)
+            self._has_tasks = False
         self._results.flush_and_wait()
 
     def wait_for(self, awaitable: Awaitable[Any]) -> Any:
@@ -101,6 +104,10 @@ class ProcessForm:
     @property
     def tick_interval_s(self) -> float:
         return TIMEOUT_TICK_S if self._interrupt.has_foreign_deadline else IDLE_TICK_S
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._has_tasks
 
     def recall(self, numbers: list[int]) -> list[int]:
         """Withdraw those of the given tasks that have not started, and return their numbers."""

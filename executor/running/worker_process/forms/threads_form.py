@@ -79,6 +79,10 @@ class ThreadsForm:
             return STALL_S
         return TIMEOUT_TICK_S if self._is_checking_timeouts else IDLE_TICK_S
 
+    @property
+    def is_idle(self) -> bool:
+        return not (self._running or self._waiting or self._is_checking_stalls)
+
     def serve(self) -> None:
         """Run tasks until the input is closed and all received tasks have ended."""
         self._variables = copy_context()  # as the start hooks have left them
