@@ -213,7 +213,8 @@ class OwnerCommands:
 
     def _running(self) -> list[tuple[Task, float]]:
         """Return each running task with its start time."""
-        rows = (row for runner in self._supervisor.runners.values() for row in runner.running())
+        busy = (runner for runner in self._supervisor.runners.values() if self._scheduler.has_tasks(runner.number))
+        rows = (row for runner in busy for row in runner.running())
         return [(task, started_s) for number, started_s in rows if (task := self._scheduler.task(number)) is not None]
 
     def _running_s(self) -> dict[str, float]:

@@ -239,7 +239,7 @@ class OwnerThread:
         if self.on_tick is not None:
             self.on_tick(now)
         for runner in supervisor.runners.values():
-            if runner.is_ready:
+            if runner.is_ready and scheduler.has_tasks(runner.number):
                 scheduler.inspect_running(runner.number, runner.running(), now)
             if runner.drain_started_at_s is None:
                 continue

@@ -54,6 +54,7 @@ class CapacityView:
         self.expected: Mapping[HandlerKind, int] = {}
         self.revision = 0
         self._labels, self._handlers, self._backlog = labels, handlers, backlog
+        self._idle_states: dict[Pool, PoolState] = {}  # of the pools without running tasks, at the last snapshot
         self._surplus_since_s: dict[HandlerQueue, float] = {}  # since when each queue has exceeded its room
 
     def profile(self, handler: str, kind: str) -> Profile:
@@ -124,11 +125,21 @@ class CapacityView:
         is_tuned = rate == (self._backlog.limits.rates or {}).get(declared.name)
         return ObstacleKind.RATE_LIMIT if is_tuned else ObstacleKind.OUTAGE
 
+    def pools_changed(self) -> None:
+        """Note that pools may have changed in another way than by starting or ending tasks."""
+        self._idle_states.clear()
+
+    def _state(self, pool: Pool) -> PoolState:
+        if pool.busy:
+            self._idle_states.pop(pool, None)
+            return _pool_state(pool)
+        return self._idle_states.get(pool) or self._idle_states.setdefault(pool, _pool_state(pool))
+
     def snapshot(self, *, is_accepting: bool) -> Snapshot:
         """Return the current state. The cost grows only with the handlers that have tasks or a rate limit."""
         backlog = self._backlog
         pools: dict[Hashable, PoolState] = {
-            pool: _pool_state(pool) for pool in backlog.pools.values() if pool.is_wanted or pool.runners
+            pool: self._state(pool) for pool in backlog.pools.values() if pool.is_wanted or pool.runners
         }
         queued: list[tuple[HandlerKind, int]] = []
         isolated: dict[HandlerKind, int] = {}
@@ -238,7 +249,7 @@ class CapacityView:
         snapshot = self.snapshot(is_accepting=True)
         pools: dict[Hashable, PoolState] = {}
         for pool in self._backlog.pools.values():
-            state = pools[pool] = _pool_state(pool)
+            state = pools[pool] = self._state(pool)
             # Count a working local pool at its full size, as if all its workers had started.
             if state.slots and not pool.source.is_remote:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)

@@ -45,7 +45,7 @@ from quorate.executor.scheduling.pools.upkeep import PoolUpkeep
 from quorate.executor.scheduling.program_watch import ProgramWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
-from quorate.executor.scheduling.views import lane_statistics, rooms, runner_statistics
+from quorate.executor.scheduling.views import lane_slots, lane_statistics, rooms, runner_statistics
 from quorate.executor.values.stats import LaneStatistics, MemoryUse, RunnerStatistics
 from quorate.executor.values.task import Form, Label, Lane, Limits, Reason, Sample, Task
 
@@ -101,6 +101,7 @@ class Scheduler:
         self.waiting_tasks: dict[tuple[int, int], int] = {}  # by runner and number, the `seq` of those in `set_waiting`
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._needs_staffing = True  # whether runners may have to be started or resized (`_staff_pools`)
+        self._lane_slots: Mapping[Lane, int] | None = None  # computed on demand, and kept until `_pools_changed`
         self._is_stopping = False
         self._deferred_error: Exception | None = None  # caught in `ended` or `returned`, raised by `instructions`
         self._refreshed_s = -1.0  # when `tick` last did the work that is due every `REFRESH_S`
@@ -134,6 +135,7 @@ class Scheduler:
     def drop(self, source: Source, now: float) -> None:
         """Drain the runners of a source that no longer provides any handler."""
         self._upkeep.drop(source, now)
+        self._needs_staffing = True
 
     def source(self, runner: int) -> Source | None:
         """Return the source that a runner has loaded, or `None` if the runner is gone."""
@@ -147,6 +149,7 @@ class Scheduler:
         record = RunnerLoad(runner, pool.form, slots=slots, started_s=now, state=RunnerState.READY)
         self._upkeep.arrived(pool, record)
         self._runners[runner] = pool, record
+        self._needs_staffing = True
         self.backlog.relabel_all(now)
         return runner
 
@@ -154,6 +157,7 @@ class Scheduler:
         """Set a remote runner's number of slots, which is 0 while it is unreachable."""
         if runner in self._runners:
             self._upkeep.resized(*self._runners[runner], slots)
+            self._needs_staffing = True
 
     def ready(self, runner: int, now: float) -> None:
         """Record that a runner is ready. The handlers that it declared must already be in `handlers`."""
@@ -195,7 +199,7 @@ class Scheduler:
         busy_cores: float | None = None,
         programs: Mapping[int, ProgramsUse] | None = None,
     ) -> None:
-        """Handle a heartbeat, which arrives twice per second.
+        """Handle a heartbeat, which arrives twice per second, or rarely from an idle runner.
 
         `stuck` identifies the task that blocks the runner's event loop, and is 0 if no task does.
         `busy_cores` is how many cores the runner and its programs have needed since the last heartbeat.
@@ -444,8 +448,8 @@ class Scheduler:
             # `start_s` is when the backoff after a runner's failed start ends.
             if self._needs_staffing or self.backlog.needs_runners or now >= self._upkeep.start_s:
                 self._staff_pools(now)
-            for pool in self.pools.values():
-                if pool.runners:
+            for pool in self.pools.values() if self.backlog.waiting() else ():
+                if pool.runners and pool.has_queued:
                     self._sender.fill(pool, now)
         out = self._instructions.copy()
         self._instructions.clear()
@@ -455,9 +459,15 @@ class Scheduler:
         """Start and resize runners to match the size of each pool, and add the new runners to `_runners`."""
         self._needs_staffing = self.backlog.needs_runners = False
         self._upkeep.staff(now)
+        self._pools_changed()
         for pool in self.pools.values():
             for runner, record in pool.runners.items():
                 self._runners.setdefault(runner, (pool, record))
+
+    def _pools_changed(self) -> None:
+        """Drop the cached descriptions of the pools. Every event that changes a pool's size leads to a staffing."""
+        self._lane_slots = None
+        self.view.pools_changed()
 
     def _apply_label_changes(self, changes: Sequence[Label], now: float) -> None:
         """Move the affected queues to their new lanes, and keep the labels for `label_changes`."""
@@ -473,11 +483,15 @@ class Scheduler:
         """Return each lane's free capacity, as the number of additional tasks that it wants."""
         if self._upkeep.pressure.is_short_of_memory:
             return dict.fromkeys(Lane, 0)
-        return rooms(self.pools, self.backlog)
+        if self._needs_staffing or self.backlog.needs_runners or self._lane_slots is None:
+            self._lane_slots = lane_slots(self.pools)
+        return rooms(self.pools, self.backlog, self._lane_slots)
 
     def snapshot(self) -> Snapshot:
         """Return the state from which other threads compute a `Capacity`."""
         pressure = self._upkeep.pressure
+        if self._needs_staffing or self.backlog.needs_runners:
+            self._pools_changed()
         if pressure.is_short_of_memory:
             return self.view.snapshot(is_accepting=False)._replace(memory_share=pressure.memory.share)
         return self.view.snapshot(is_accepting=not self._is_stopping)
@@ -495,6 +509,9 @@ class Scheduler:
         _, record = self._runners[runner]
         return [number for number, _ in record.tasks()]
 
+    def has_tasks(self, runner: int) -> bool:
+        return runner in self._runners and bool(self._runners[runner][1].batches)
+
     def runs_batch_handler(self, runner: int) -> bool:
         """Return whether a runner's unfinished tasks are one call of a handler that takes many tasks per call."""
         if runner not in self._runners:
@@ -510,10 +527,10 @@ class Scheduler:
     @property
     def is_idle(self) -> bool:
         """Whether no task is queued or in a runner."""
-        for pool in self.pools.values():  # noqa: SIM110 any() with a generator takes three times as long
-            if pool.busy or pool.has_queued:
+        for pool in self.pools.values():
+            if pool.busy:
                 return False
-        return True
+        return not self.backlog.waiting()
 
     def reasons(self) -> list[Reason]:
         """Return the recent scheduling and labeling decisions, oldest first."""

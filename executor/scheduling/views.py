@@ -19,7 +19,7 @@ _LANES = tuple(Lane)  # iterating over the enum itself takes ten times as long
 _ZEROS = dict.fromkeys(Lane, 0)
 
 
-def slots(pools: Pools) -> dict[Lane, int]:
+def lane_slots(pools: Pools) -> dict[Lane, int]:
     """Return how many tasks of each lane may run concurrently.
 
     Normally, process pools serve the CPU lanes and I/O pools serve the I/O lanes. There are two exceptions:
@@ -52,15 +52,14 @@ def slots(pools: Pools) -> dict[Lane, int]:
     }
 
 
-def rooms(pools: Pools, backlog: SchedulerBacklog) -> dict[Lane, int]:
+def rooms(pools: Pools, backlog: SchedulerBacklog, slots: Mapping[Lane, int]) -> dict[Lane, int]:
     """Return how many more tasks each lane can accept, or 0 for a paused lane. Called in every turn of the main loop.
 
     Queued tasks that cannot start, because of a pause or a limit, are counted as `blocked`. They do not use up the
-    capacity for tasks that could start.
+    capacity for tasks that could start. `slots` is the result of `lane_slots`.
     """
-    lane_slots = slots(pools)
     queued, blocked = _ZEROS.copy(), _ZEROS.copy()
-    for pool in pools.values():
+    for pool in pools.values() if backlog.waiting() else ():
         if pool.has_queued:
             # While no remote worker is connected, all tasks of a remote pool are blocked.
             is_disconnected = pool.source.is_remote and not pool.slots
@@ -72,7 +71,7 @@ def rooms(pools: Pools, backlog: SchedulerBacklog) -> dict[Lane, int]:
     return {
         lane: 0
         if lane in paused
-        else demand.room(slots=lane_slots[lane], mean_s=means[lane].mean_s, queued=queued[lane], blocked=blocked[lane])
+        else demand.room(slots=slots[lane], mean_s=means[lane].mean_s, queued=queued[lane], blocked=blocked[lane])
         for lane in _LANES
     }
 
@@ -84,7 +83,7 @@ def lane_statistics(
 
     In a process pool, the tasks of a batch run one after another, so the whole batch counts as one in `running`.
     """
-    lane_slots = slots(pools)
+    slots = lane_slots(pools)
     backlog_s = dict.fromkeys(Lane, 0.0)  # the expected total run time of the queued tasks
     oldest_stored_at = dict.fromkeys(Lane, 0.0)  # when the oldest queued task was stored; 0.0 if there is none
     for queue in backlog.queues():
@@ -96,7 +95,7 @@ def lane_statistics(
         lane: LaneStatistics(
             queued=sum(pool.lanes[lane].queued for pool in pools.values()),
             running=backlog.lane_running[lane],
-            slots=lane_slots[lane],
+            slots=slots[lane],
             room=lane_rooms[lane],
             backlog_s=backlog_s[lane],
             mean_s=backlog.lane_means[lane].mean_s,

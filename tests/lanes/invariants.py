@@ -22,12 +22,14 @@ from collections import Counter
 
 from quorate.executor.handlers.source import PLAIN
 from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
+from quorate.executor.scheduling.capacity_view import _pool_state
 from quorate.executor.scheduling.labels.classifier import OVERRUNS
 from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
 from quorate.executor.scheduling.pools.instructions import Send
 from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.pools.runner_load import RunnerState
 from quorate.executor.scheduling.pools.sizing import IO_PROCESSES_MAX
+from quorate.executor.scheduling.views import lane_slots
 from quorate.executor.values.task import Form, Lane, Task
 from tests.lanes.accounting import SentBatch, TaskAccounting, Violation, check_counters
 from tests.lanes.world import SILENT_S, World
@@ -124,6 +126,7 @@ class Invariants(TaskAccounting):
                 short = [batch for batch in batches if not (batch.is_long or batch.is_unknown or batch.is_lent)]
                 load = sum(batch.left * batch.task_load for batch in short)
                 assert world.scheduler.backlog.loads.get(pool, 0) == load, "load"
+            self._check_cached_views(world)
         except AssertionError as error:
             raise Violation(f"L12 is broken at {world.now:.3f} s: {error}") from error
         queues = [queue for queue in world.scheduler.backlog.queues() if queue.queued]
@@ -139,6 +142,14 @@ class Invariants(TaskAccounting):
         self._check_timeouts(world)
         self._check_labels(world)
         self._check_stuck(world)
+
+    def _check_cached_views(self, world: World) -> None:
+        scheduler = world.scheduler
+        for pool, state in scheduler.snapshot().pools.items():
+            assert pool.busy or state == _pool_state(pool), "cached state of a pool"
+        if scheduler._lane_slots is None:
+            scheduler.rooms()
+        assert scheduler._lane_slots in (None, lane_slots(scheduler.pools)), "cached slots of the lanes"
 
     def _check_queues(self, world: World, queues: list[HandlerQueue]) -> None:
         count = sum(queue.queued for queue in queues)

@@ -141,6 +141,8 @@ class LaneQueue:
 
     def refresh(self, now: float) -> None:
         """Recompute `age_s` from the recent waits, and reorder the queues whose tasks have aged."""
+        if not self._active:  # the lane has had no task since the last call
+            return
         if self._waits:
             self.median_wait_s = sorted(self._waits)[len(self._waits) // 2]
             self.age_s = max(AGE_S_MIN, AGE_MEDIANS * self.median_wait_s)
