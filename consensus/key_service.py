@@ -101,6 +101,8 @@ class KeyService(KeyCalls, KeyReads):
             discard messages. It runs on the Raft thread, so it must not block, and an exception stops the service.
         on_change: A function that is called after the local replica has applied entries or a snapshot. It runs on the
             Raft thread too.
+        on_group_change: A function that is called after a change of `leader`, `linked`, `members` or `session`. It runs
+            on the Raft thread too.
 
     Raises:
         Refused: An argument is invalid.
@@ -137,6 +139,7 @@ class KeyService(KeyCalls, KeyReads):
         self._tables, self._on_failure, self._bind = tables, on_failure, bind
         self.on_message: Callable[[str, bytes], None] | None = None
         self.on_change: Callable[[], None] = lambda: None
+        self.on_group_change: Callable[[], None] = lambda: None
         self._wakeups = WakeupChains()
         self._calls = LedgerCalls(self._send, self._wakeups)
         self._raft: RaftThread | None = None
@@ -175,6 +178,7 @@ class KeyService(KeyCalls, KeyReads):
                 on_failure=self._on_failure,
                 on_message=self._deliver,
                 on_change=self._changed,
+                on_group_change=self._group_changed,
                 bind=self._bind,
             )
         except BaseException:
@@ -272,6 +276,9 @@ class KeyService(KeyCalls, KeyReads):
 
     def _changed(self) -> None:
         self.on_change()
+
+    def _group_changed(self) -> None:
+        self.on_group_change()
 
     def _deliver(self, peer: str, data: bytes) -> None:
         if (on_message := self.on_message) is not None:

@@ -71,6 +71,7 @@ class RaftThread:
         on_failure: Callable[[BaseException], None],
         on_message: Callable[[str, bytes], None],
         on_change: Callable[[], None] = lambda: None,
+        on_group_change: Callable[[], None] = lambda: None,
         bind: str | None = None,
     ) -> None:
         self.ledger = ledger
@@ -79,6 +80,8 @@ class RaftThread:
         self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
         self._on_change, self._reported_index = on_change, 0
+        self._on_group_change = on_group_change
+        self._reported_group: tuple[object, ...] = ()
         self._messages = MessageQueue()
         self._woken = False  # whether `_wake` was called since the current step began
         self._batching: dict[int, bool] = {}  # for each thread inside `batched`, whether it has queued anything
@@ -220,10 +223,15 @@ class RaftThread:
                 self.has_session.clear()
 
     def _before_wait(self, wait_s: float) -> float:
-        """Report a change of the ledger, wake the callers whose calls have ended, and return how long to wait."""
-        if (applied := self.replica.raft.library.last_applied) != self._reported_index:
+        """Report any changes, wake the callers whose calls have ended, and return how long to wait."""
+        library = self.replica.raft.library
+        if (applied := library.last_applied) != self._reported_index:
             self._reported_index = applied
             self._on_change()
+        group = library.leader(), library.connected(), library.members, self.ledger.members.voters, self.session
+        if group != self._reported_group:
+            self._reported_group = group
+            self._on_group_change()
         return self._wakeups.before_wait(wait_s, time.monotonic())
 
     def _refuse_queued_calls(self) -> None:

@@ -15,7 +15,7 @@ import errno
 import os
 import selectors
 import socket
-from collections.abc import Callable, Container
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass, field
 
 from quorate.consensus.transport.connection import Connection, ConnectionState
@@ -72,6 +72,10 @@ class Dialer:
 
     def is_dialled(self, peer: str) -> bool:
         return peer in self._timers
+
+    def has_all(self, links: Mapping[str, Connection]) -> bool:
+        """Return whether there is a link to every peer that is to be dialed."""
+        return self._timers.keys() <= links.keys()
 
     def has_reached(self, peer: str) -> bool:
         """Return whether `peer` has accepted the connection of an attempt that is still in progress."""

@@ -119,6 +119,11 @@ class LinkSetup:
             self._unidentified[connection] = None
             connection.watch(self._selector)
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a handshake is in progress, or a peer is to be dialed."""
+        return bool(self._unidentified) or self._accept_at is not None or not self.dialer.has_all(self._links)
+
     def run_timers(self, now: float) -> None:
         """Resume accepting after a pause, end overdue connections, and dial the peers that are due."""
         self._now = now

@@ -30,6 +30,7 @@ from quorate.consensus.transport.tls_identity import TlsIdentity
 IDLE_S = 3.5  # a link is closed after this long without data, which means three missed pings
 MESSAGE_BACKLOG_BYTES = OUT_BYTES_MAX // 8  # the rest of a link's buffer is reserved for Raft
 TIMERS_EVERY_S = 0.1  # the interval at which deadlines are checked
+TIMERS_LATE_S = 0.15
 PAUSE_S = 0.5  # a check this late means that this thread was paused or blocked on disk, so peers only seem silent
 
 
@@ -178,8 +179,10 @@ class SocketLinks:
         if wait_s > 0:
             until += wait_s
         while True:
-            timeout_s = 0.0 if self._events else max(0.0, min(until, self._timers_due_at) - self._now)
-            ready = self._selector.select(timeout_s)
+            # While every peer is connected, the timers can wait for the end of this call, which saves a wakeup.
+            is_punctual = until > self._timers_due_at + TIMERS_LATE_S or self._setup.is_busy
+            wake_at = min(until, self._timers_due_at) if is_punctual else until
+            ready = self._selector.select(0.0 if self._events else max(0.0, wake_at - self._now))
             self._now = now = self._clock()
             is_woken = False
             for key, mask in ready:

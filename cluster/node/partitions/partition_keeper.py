@@ -13,9 +13,10 @@ follows:
 3. When the table wants to move the number to another node, it flags the grant as `is_leaving`.
 4. The node *hands over*: its readers finish their work on the number, and it then releases the number in the table.
 
-This module's thread wakes on every change of the table. It asks `NodeGrants` what to do, passes the grants to the
-readers, and proposes the next change to the table. The thread never blocks, so a handover takes only two Raft commands
-plus the readers' own work. A second thread, `OwnerWatch`, lets the leader take partitions away from dead nodes.
+This module's thread wakes on every change of the table or the Raft group. It asks `NodeGrants` what to do, passes the
+grants to the readers, and proposes the next change to the table. The thread never blocks, so a handover takes only two
+Raft commands plus the readers' own work. While a node is absent, a second thread, `OwnerWatch`, lets the leader take its
+partitions away.
 
 Grants are read from the local replica of the ledger. A replica that has a grant also has everything that the previous
 owner recorded about its tasks before the release, so a reader can start immediately.
@@ -33,16 +34,17 @@ from typing import Any, Protocol
 
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.members.cluster_version import VersionTable
-from quorate.cluster.node.members.reachability import is_refused, responsive_peers
+from quorate.cluster.node.members.reachability import is_refused, next_silence_s, responsive_peers
 from quorate.cluster.node.partitions.absences import Absences
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
 from quorate.cluster.node.partitions.partitions_table import NUMBERS_MAX, PartitionsTable, evict_command
 from quorate.cluster.values.log.ownership import Grant, PartitionReader
-from quorate.cluster.watched_thread import Failed, WatchedThread
+from quorate.cluster.watched_thread import Failed, OnDemandThread, WatchedThread
 from quorate.consensus import ConsensusError, KeyService
 
-IDLE_S = 0.1
+SETTLED_S = 0.5  # between two checks of the readers and the lease while all is well
+POLL_S = 0.1  # the same while this node waits for a leader, its partitions or Kafka
 HANDING_OVER_S = 0.005  # between two checks of the readers during a handover
 COMMAND_TIMEOUT_S = 1.0
 CUT_OFF_S = 2.0  # a node that has not seen the leader for this long starts no tasks
@@ -88,25 +90,24 @@ class PartitionKeeper:
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
         self._fully_assigned_session = NOBODY  # the last session that has received all of its partitions
-        self._leader_seen_at = -math.inf
+        self._leader_seen_at = -math.inf  # while the leader is in sight, the time of the next step
         self._proposal: Future[Any] | None = None
         self._retry_at = 0.0
         self._wake = threading.Event()
         self._thread = WatchedThread("partitions", self._run, failed)
         self._owner_watch = OwnerWatch(node, ledger, table, failed)
-        table.on_change = self._wake.set
+        table.on_change = ledger.on_group_change = self._wake.set
 
     def start(self) -> None:
         """Start volunteering. Call this once the handlers are loaded and the readers run."""
         self._thread.start()
-        self._owner_watch.start()
 
     def stop(self) -> None:
         """Stop without a handover. The readers keep their current grants."""
         self._thread.stopping.set()
         self._wake.set()
-        self._owner_watch.stop()
         self._thread.stop()
+        self._owner_watch.stop()
 
     def leave(self, timeout_s: float) -> bool:
         """Hand over all numbers and never volunteer again. Return whether the table has recorded that in time."""
@@ -166,16 +167,15 @@ class PartitionKeeper:
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            self._step(time.monotonic())
-            self._wake.wait(HANDING_OVER_S if any(each.is_leaving for each in self._assigned.values()) else IDLE_S)
+            self._wake.wait(self._step(time.monotonic()))
             self._wake.clear()
 
-    def _step(self, now: float) -> None:
-        """Pass the current grants to the readers, and propose the next change to the table if one is needed."""
+    def _step(self, now: float) -> float:
+        """Pass the grants to the readers, propose a change to the table if needed, and return how long to sleep."""
         leader, peers = self._ledger.leader(), responsive_peers(self._ledger)
         sees_leader = self._has_quorum(peers) if leader == self._node else leader in peers
-        if sees_leader:
-            self._leader_seen_at = now
+        self._leader_seen_at = now + SETTLED_S if sees_leader else min(self._leader_seen_at, now)
+        self._owner_watch.start_if_needed()
         # Ask before reading the table, so that the table includes the effect of a proposal that has just finished.
         may_propose = sees_leader and self._may_propose(now)
         node = NodeCondition(
@@ -205,13 +205,19 @@ class PartitionKeeper:
         elif may_propose:
             self._proposal = self._ledger.command_future(command, timeout_s=COMMAND_TIMEOUT_S)
             self._proposal.add_done_callback(lambda _: self._wake.set())
+        if any(each.is_leaving for each in self._assigned.values()):
+            return HANDING_OVER_S
+        is_waiting = node.has_trouble or not node.count or not self._version.is_switched or command is not None
+        if is_waiting or not sees_leader or node.session == NOBODY:
+            return POLL_S
+        return min(SETTLED_S, next_silence_s(self._ledger), self._ledger.lease()[1] - now)
 
     def _may_propose(self, now: float) -> bool:
         """Return whether the next command may be proposed: one at a time, and with a pause after a failure."""
         if self._proposal is not None and self._proposal.done():
             if (error := self._proposal.exception()) is not None:
                 _log.debug("partitions_not_reported why=%s", error)
-                self._retry_at = now + IDLE_S
+                self._retry_at = now + POLL_S
             self._proposal = None
         return self._proposal is None and now >= self._retry_at
 
@@ -232,7 +238,7 @@ class PartitionKeeper:
             _log.info("partitions_changed owned=%s gained=%s handed_over=%s lost=%s", *formatted)
 
 
-class OwnerWatch(WatchedThread):
+class OwnerWatch(OnDemandThread):
     """Takes the partitions from sessions that are closed, or whose node is absent or no longer votes.
 
     It is a thread of its own because probing a port can block. `node` is this node.
@@ -242,23 +248,34 @@ class OwnerWatch(WatchedThread):
         super().__init__("owner-watch", self._watch, failed)
         self._node, self._ledger, self._table, self._absences = node, ledger, table, Absences()
 
-    def _watch(self) -> None:
-        while not self.stopping.wait(IDLE_S):
-            if sessions := self._table.state.sessions:
-                self._evict_absent(sessions)
+    def start_if_needed(self) -> None:
+        if self._missing():
+            self.start()
 
-    def _evict_absent(self, sessions: set[int]) -> None:
-        """Note which of these sessions are absent, and on the leader evict those that are overdue or closed."""
-        ledger = self._ledger
-        nodes = {each.number: each.node for each in ledger.sessions() if each.open and each.number in sessions}
-        members, linked = set(ledger.members()), ledger.linked() | {self._node}
-        present = members & (responsive_peers(ledger) | {self._node})
+    def _watch(self) -> None:
+        while not self.stopping.is_set():
+            self._evict(missing := self._missing())
+            if not missing:
+                return
+            self.stopping.wait(POLL_S)
+
+    def _present(self) -> set[str]:
+        return set(self._ledger.members()) & (responsive_peers(self._ledger) | {self._node})
+
+    def _missing(self) -> dict[int, str | None]:
+        """Return the sessions in the table that are absent, with their nodes, or closed, with None."""
+        nodes, present = {each.number: each.node for each in self._ledger.sessions() if each.open}, self._present()
+        return {each: nodes.get(each) for each in self._table.state.sessions if nodes.get(each) not in present}
+
+    def _evict(self, missing: Mapping[int, str | None]) -> None:
+        """Note which sessions are absent, and on the leader evict those that are overdue or closed."""
+        ledger, linked = self._ledger, self._ledger.linked() | {self._node}
         # A leader without a quorum cannot evict, and its proposal must not take effect after the others return.
-        is_leader = ledger.leader() == self._node and 2 * len(present) > len(members)
-        absent = [session for session, node in nodes.items() if node not in present]
+        is_leader = ledger.leader() == self._node and 2 * len(self._present()) > len(ledger.members())
+        absent = {session: node for session, node in missing.items() if node is not None}
         # A refused connection shows that the process is gone, which allows an earlier eviction.
-        refusing = [each for each in absent if is_leader and nodes[each] not in linked and is_refused(nodes[each])]
-        evicted = self._absences.overdue(absent, refusing, time.monotonic()) | (sessions - nodes.keys())
+        refusing = [each for each, node in absent.items() if is_leader and node not in linked and is_refused(node)]
+        evicted = self._absences.overdue(absent, refusing, time.monotonic()) | (missing.keys() - absent.keys())
         if not (is_leader and evicted):
             return
         try:
@@ -266,4 +283,4 @@ class OwnerWatch(WatchedThread):
         except (ConsensusError, TimeoutError):
             return  # the next poll tries again
         for session in sorted(evicted):
-            _log.info("partition_owner_evicted session=%d node=%s", session, nodes.get(session, "(session closed)"))
+            _log.info("partition_owner_evicted session=%d node=%s", session, absent.get(session, "(session closed)"))

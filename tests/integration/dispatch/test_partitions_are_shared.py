@@ -110,6 +110,20 @@ def test_numbers_are_handed_over_when_a_node_is_drained_demoted_or_stopped(membe
     assert all(grant.is_clean for number, grant in leader.reader.grants.items() if number not in kept)
 
 
+def test_a_closed_connection_is_reported_and_the_owners_are_watched_only_while_one_is_absent(members) -> None:
+    def is_unwatched():
+        return not any(each.keeper._owner_watch._thread for each in members[:2])
+
+    keys, linked = members[0].keys, []
+    wake_keeper = keys.on_group_change
+    keys.on_group_change = lambda: (linked.append(keys.linked()), wake_keeper())
+    until(is_unwatched)
+    members[2].stop()
+    until(lambda: {members[1].address} in linked)
+    await_shares(members[:2])
+    until(is_unwatched)
+
+
 def test_a_new_leader_takes_over_from_a_dead_one_and_a_lone_node_is_cut_off(members: list[Member]) -> None:
     leader, second, third = members
     lost = sorted(number for number, grant in leader.reader.grants.items() if not grant.is_leaving)
