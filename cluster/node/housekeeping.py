@@ -77,7 +77,8 @@ class Housekeeping:
         is_drained = self.context.settings.listen in drained_nodes(self.context.limits.state())
         lanes = {lane.value: LaneLoad(slots=one.slots, mean_s=one.mean_s) for lane, one in statistics.lanes.items()}
         handlers = dict(self.context.executor.handlers)
-        queued_and_running = self.context.executor.use(handlers)
+        has_running = any(lane.running for lane in statistics.lanes.values())
+        queued_and_running = self.context.executor.use(handlers) if has_running else {}
         running = {name: count for name, (_queued, count) in queued_and_running.items() if count}
         return NodeNews(
             name=self.context.settings.name,

@@ -8,7 +8,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from quorate.cluster.node.flow.flow_thread import IDLE_TICK_S, TICK_S, FlowThread
+from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage, Signal
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.events import Event
@@ -174,8 +174,7 @@ class Node:
             check_invariants(self.life)
         except AssertionError as error:
             raise Violation(f"inconsistent tasks on {self.name}: {error}") from error
-        tick_s = TICK_S if len(flow._tasks) or flow.waiting else IDLE_TICK_S
-        wait_s = flow._tasks.wait_s(now, flow._queues.wait_s(now, tick_s, flow._may_start()))
+        wait_s = flow._wait_s(now)
         self._spins = 0 if wait_s > 0 else self._spins + 1
         if self._spins > SPINS_MAX:
             raise Violation(f"busy loop on {self.name}")

@@ -48,8 +48,8 @@ class _StoppedEarly(BaseException):
     """A signal arrived during startup, which can block for a long time on Kafka or on importing handlers."""
 
 
-POLL_S = 0.2  # polling interval for a failed node; signals are noticed immediately
-THREAD_START_POLLS = 25  # counted instead of timed, so that a suspended process does not exit when it resumes
+POLL_S = 0.5  # between two checks of the threads; signals and failures are noticed immediately
+THREAD_START_POLLS = 10  # counted instead of timed, so that a suspended process does not exit when it resumes
 # A shutdown that outlasts the grace period by this much is aborted. The docs advise orchestrators to allow 15 s.
 SHUTDOWN_MARGIN_S = 60.0
 EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
@@ -203,7 +203,8 @@ def _serve(settings: NodeSettings, stop: StopFlag, is_started: threading.Event, 
         text = f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}"
         print_either(json_output, ready, text)
         affinity, starting = CoreAffinity(), dict[threading.Thread, int]()
-        while not stop.wait(POLL_S) and not running.failed.is_set():
+        threading.Thread(target=lambda: stop.set(running.failed.wait()), name="failure", daemon=True).start()
+        while not stop.wait(POLL_S):
             affinity.turn()  # pins the busy threads to one CPU core while the node is under load
             starting = _check_thread_starts(starting)
     except (CertificateError, Refused) as error:

@@ -34,11 +34,11 @@ from quorate.cluster.values.log.log_events import LogInbox, Scanned
 from quorate.cluster.values.log.records import PartitionId
 
 SCAN_PROPERTIES = {
-    "fetch.wait.max.ms": 100,  # short, because a new partition is not fetched until the current fetch has returned
+    "fetch.wait.max.ms": 200,  # short, because a new partition is not fetched until the current fetch has returned
     "queued.min.messages": 20_000,
     "queued.max.messages.kbytes": 8_192,
 }
-POLL_S = 0.05  # short, because a poll returns early for a record, but not for a newly opened partition
+POLL_S = 0.1  # short, because a poll returns early for a record, but not for a newly opened partition
 IDLE_S = 1.0
 METADATA_S = 0.25
 BACKOFF_S = 0.002, 0.05  # the first and the longest wait while the inbox is full

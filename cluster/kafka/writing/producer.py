@@ -30,6 +30,8 @@ PRODUCER_QUEUE_RECORDS_MAX = 200_000
 LINGER_MS = 1.0  # the wait for more records to batch, which triples the throughput under load
 PROMPT_LINGER_MS = 0.0  # for results and single submits: without the wait, a task starts in a third of the time
 PROMPT_REQUESTS_MAX = 4  # in flight to one broker; further records gather meanwhile, although they do not linger
+POLL_S = 0.1  # from 0.2 s on, some versions of the library do not return early for a delivery report
+QUIET_S = 2.0  # after this long without a send, the polling thread sleeps for as long at a time, or until a send
 IDLE_S = 10.0  # an on-demand producer closes its client after this long without a send
 REFRESH_EVERY_S = 60.0  # for the partition counts, because partitions may be added manually
 METADATA_TIMEOUT_S = 1.0  # short, because the polling thread delivers no acknowledgments while it waits
@@ -120,7 +122,7 @@ class TaskProducer:
         self._sends_with_reports: set[DeliveryReports] = set()
         self._is_client_outdated = False
         self._old_clients: list[Producer] = []  # replaced, but still with unanswered records; for the polling thread
-        self._stopping = threading.Event()
+        self._stopping, self._has_work = threading.Event(), threading.Event()
         self._client_and_thread: tuple[Producer, threading.Thread] | None = None
         # The number of threads inside `send`, and when the last one left it.
         self._senders, self._used_at, self._lock = 0, 0.0, threading.Lock()
@@ -164,6 +166,8 @@ class TaskProducer:
         finally:
             with self._lock:
                 self._senders, self._used_at = self._senders - 1, time.monotonic()
+            if not self._has_work.is_set():
+                self._has_work.set()
 
     def _send(
         self,
@@ -241,12 +245,14 @@ class TaskProducer:
         if replaced:
             self.in_flight.clear()
         self._is_client_outdated = True
+        self._has_work.set()
         if self._for_smaller_batches is not None:
             self._for_smaller_batches.renew(replaced)
 
     def stop(self, timeout_s: float = 5.0) -> None:
         """Stop polling and flush the queued records. Held records that still cannot be sent fail."""
         self._stopping.set()
+        self._has_work.set()
         if (running := self._client_and_thread) is not None:
             running[1].join(timeout_s)
             producer, _ = self._client_and_thread or running  # the thread may just have renewed the client
@@ -284,8 +290,17 @@ class TaskProducer:
                 to_refresh.clear()
             if self._held:
                 self._send_held(producer, self._metadata_timeout_s, time.monotonic())
-            producer.poll(0.1)
+            is_quiet = not to_refresh and time.monotonic() >= self._used_at + QUIET_S and self._sleep_if_quiet(producer)
+            producer.poll(0 if is_quiet else POLL_S)
             self._run_callbacks()
+
+    def _sleep_if_quiet(self, producer: Producer) -> bool:
+        """Wait up to `QUIET_S` for a send, and return True. Return False immediately if there is anything to do."""
+        self._has_work.clear()
+        if len(producer) or self._held or self._old_clients or self._is_client_outdated or self._stopping.is_set():
+            return False
+        self._has_work.wait(QUIET_S)
+        return True
 
     def _replace_client(self, old: Producer) -> Producer:
         self._is_client_outdated = False

@@ -65,7 +65,8 @@ from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOr
 from quorate.cluster.values.log.topics import DUE, dead_topic, delay_topic, delay_topics, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 
-POLL_S = 0.05  # other threads cannot interrupt a poll, so their callbacks wait up to this long
+IDLE_POLL_S = 0.2  # other threads cannot interrupt a poll, so new grants wait up to this long
+POLL_S = 0.05  # used while an offer, a move or a commit is unanswered
 FAST_POLL_S = 0.005  # used during a handover, and just after an offer, which the sink may give back immediately
 TICK_INTERVAL_S = 0.002  # the least time between two rounds of due tasks, so that they are handled in batches
 COMMIT_EVERY_S = 0.2
@@ -271,13 +272,7 @@ class Delayer:
 
     def _step(self) -> None:
         """Wait for a record or the next due time, pass on the due tasks, and then do the periodic work."""
-        next_due_ms = self._delay_flow.next_ms()
-        now = time.monotonic()
-        wait_s = FAST_POLL_S if self._handover_deadlines or now < self._fast_poll_until else POLL_S
-        if next_due_ms is not None:
-            until_due_s = next_due_ms / 1000 - self._wall_s()
-            wait_s = min(wait_s, max(until_due_s, self._next_tick - now, 0.0))
-        first_message = self._consumer.poll(wait_s)
+        first_message = self._consumer.poll(self._wait_s(time.monotonic()))
         if jumped_s := self._clock.jumped_s(self._wall_s(), time.monotonic()):
             log.warning("clock_jumped by_s=%.3f: delayed tasks now follow the new system time", jumped_s)
         # Pass on the due tasks before reading the new records, which may take long. If the grants have changed, skip
@@ -295,6 +290,18 @@ class Delayer:
             self._delay_flow.moves_acked([move.records[index] for index in indexes])
         self._moves.send_again(now)
         self._do_periodic_work(now)
+
+    def _wait_s(self, now: float) -> float:
+        """Return how long to wait for a record."""
+        if self._handover_deadlines or now < self._fast_poll_until:
+            wait_s = FAST_POLL_S
+        elif len(self._offered) or self._delay_flow.moving or self._pending_commit or self._consumer.is_busy:
+            wait_s = POLL_S
+        else:
+            wait_s = IDLE_POLL_S
+        if (next_due_ms := self._delay_flow.next_ms()) is None:
+            return wait_s
+        return min(wait_s, max(next_due_ms / 1000 - self._wall_s(), self._next_tick - now, 0.0))
 
     def _do_periodic_work(self, now: float) -> None:
         """Revoke slow offers, commit, and delete records, each at its interval. A handover speeds up the first two."""

@@ -179,6 +179,11 @@ class TierConsumer:
             self._open()
         return self._consumer.poll(math.ceil(timeout_s * 1000) / 1000)  # the library rounds down to milliseconds
 
+    @property
+    def is_busy(self) -> bool:
+        """Whether a partition is still to be opened, or a commit to be confirmed."""
+        return bool(self._unopened or self._unconfirmed)
+
     def records(self, first: Message) -> Sequence[Message]:
         """Return `first`, which came from `poll`, and the messages already fetched after it.
 

@@ -74,8 +74,9 @@ from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.executor import ExecutorError, Outcome, Status
 
-TICK_S = 0.05  # the longest sleep between turns while tasks are waiting or in flight
+TICK_S = 0.05  # the longest sleep between turns while tasks are waiting, or in flight and not gathered
 IDLE_TICK_S = 0.25  # the longest sleep otherwise
+QUIET_TICK_S = 2.0  # the longest sleep once the node has had no task and no input for this long
 DRAIN_POLL_S = 0.02
 STOP_S = 5.0
 WAITERS_EXPECTED_S = 30.0  # how long `has_waiters` stays true after `note_waiter`
@@ -148,7 +149,7 @@ class FlowThread:
         inbox.can_wait = tasks.can_wait
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
-        self._next_publish_at = self._waiters_expected_until = 0.0  # monotonic times
+        self._next_publish_at = self._waiters_expected_until = self._active_at = 0.0  # monotonic times
         self._thread = WatchedThread("flow", self._run, context.failed, inbox.wake, STOP_S)
         self.stop = self._thread.stop
 
@@ -225,14 +226,16 @@ class FlowThread:
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            now = time.monotonic()
-            # Sleep until an item arrives, for one tick at most. The queues and the tasks may each need a turn sooner.
-            wait_s = TICK_S if len(self._tasks) or self.waiting else IDLE_TICK_S
-            wait_s = self._queues.wait_s(now, wait_s, self._may_start())
-            wait_s = self._tasks.wait_s(now, wait_s)
-            items = self._inbox.take(wait_s)
+            items = self._inbox.take(self._wait_s(time.monotonic()))
             with self._turn_lock, self._context.ledger.batched():
                 self._turn(items, time.monotonic(), wall_clock_ms())
+
+    def _wait_s(self, now: float) -> float:
+        """Return how long to wait for an item: one tick, unless the queues or the tasks need a turn sooner."""
+        idle_tick_s = IDLE_TICK_S if now < self._active_at + QUIET_TICK_S else QUIET_TICK_S
+        is_busy = len(self._tasks) > len(self._tasks.gathering.outcomes) or self.waiting
+        tick_s = TICK_S if is_busy else idle_tick_s
+        return self._tasks.wait_s(now, self._queues.wait_s(now, tick_s, self._may_start()))
 
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
         """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""
@@ -265,6 +268,8 @@ class FlowThread:
         if (awaited := tasks.gathering.announcement(now, self._context.ledger.executed)) is not None:
             self._execute([Send(peer, encode_message(awaited)) for peer in tasks.state.peers()], now)
         tasks.needs_slots = queues.has_candidates()
+        if items or len(tasks) or queues.summary.counts or self._permits.account or not self._is_connected:
+            self._active_at = now
         self._publish(now)
 
     def _may_start(self) -> bool:

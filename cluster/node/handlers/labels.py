@@ -67,8 +67,9 @@ class ClusterLabels:
 
     def _run(self) -> None:
         propose_at = time.monotonic() + PROPOSE_EVERY_S
-        while not self._thread.stopping.wait(BATCH_S):
-            self._has_changed.wait(max(0.0, propose_at - time.monotonic()))
+        while not self._thread.stopping.is_set():
+            if self._has_changed.wait(max(0.0, propose_at - time.monotonic())):
+                self._thread.stopping.wait(BATCH_S)
             self._has_changed.clear()
             self._update_executor()
             if time.monotonic() >= propose_at and not self._thread.stopping.is_set():
