@@ -23,6 +23,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "submit": 300,
     "cost": 300,
     "ordinary": 600,
+    "steady": 900,
     "scale": 600,
     "page": 300,
     "latency": 300,

@@ -15,7 +15,7 @@ import sys
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
 
@@ -83,23 +83,42 @@ def of_quorate(directory: Path, counts: Path, broker: DevBroker) -> Iterator[tup
                 yield f"{handler}_{nodes}", measure(counts, submit, [*pids, broker.pid or 0], pids)
 
 
-def of_peer(name: str, directory: Path, counts: Path) -> Figures:
-    """Measure Celery or Dramatiq. Raises `PeerMissing`."""
+@contextmanager
+def running_peer(name: str, directory: Path, counts: Path) -> Iterator[tuple[list[int], Callable[..., object]]]:
+    """Run Celery or Dramatiq with Redis. Raises `PeerMissing`.
+
+    Yield their process IDs, and a function that runs a submitter of `bench.peers`, given its name and arguments.
+    """
     programs, before = environment(name, RESULT_PEERS[name].requirements), set(psutil.Process().children())
     with Redis(directory) as url, ExitStack() as workers:
         environ = os.environ | {"BENCH_BROKER": url, "BENCH_COUNTS": str(counts), "PYTHONPATH": str(ROOT)}
         for number in range(3):
             program, *arguments = PEER_WORKERS[name].format(number=number).split()
             workers.enter_context(running_worker([str(programs / program), *arguments], environ, directory / "log"))
-        pids = [child.pid for child in set(psutil.Process().children()) - before]
-        fill = [str(programs / "python"), "-m", "bench.peers.submitter", f"bench.peers.{name}_ordinary"]
+
+        def run(submitter: str, *arguments: object) -> None:
+            command = [
+                programs / "python",
+                "-m",
+                f"bench.peers.{submitter}",
+                f"bench.peers.{name}_ordinary",
+                *arguments,
+            ]
+            subprocess.run([*map(str, command)], env=environ, check=True, timeout=DRAIN_WITHIN_S)
+
+        yield [child.pid for child in set(psutil.Process().children()) - before], run
+
+
+def of_peer(name: str, directory: Path, counts: Path) -> Figures:
+    """Measure Celery or Dramatiq. Raises `PeerMissing`."""
+    with running_peer(name, directory, counts) as (pids, run):
 
         def submit(count: int) -> None:
             """Suspend the workers meanwhile, because they would otherwise keep up with the submits."""
             paused = [each for each in with_descendants(pids) if each.name() != "redis-server"]
             for process in paused:
                 process.suspend()
-            subprocess.run([*fill, str(count)], env=environ, check=True, timeout=DRAIN_WITHIN_S)
+            run("submitter", count)
             for process in paused:
                 process.resume()
 

@@ -1,11 +1,12 @@
-"""The task of `bench.ordinary` in Celery, with late acknowledgment, and Redis as its broker and result backend."""
+"""The tasks of `bench.ordinary` and `bench.steady` in Celery, with late acknowledgment, and Redis for everything."""
 
 import os
 
 from celery import Celery
 
-from bench.peers.counting import ordinary_task
+from bench.peers.counting import ordinary_task, steady_task
 
 app = Celery("ordinary", broker=os.environ["BENCH_BROKER"], backend=os.environ["BENCH_BROKER"])
 app.conf.task_acks_late = True
 submit = app.task(ordinary_task).delay
+submit_steady = app.task(steady_task).delay

@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 ORDINARY_S = 0.02
+WAITS = "waits"  # the file that `steady_task` writes
 _COUNT = struct.Struct("<Q")
 _lock = threading.Lock()
 _mapped: dict[int, mmap.mmap] = {}  # by process ID, so that a forked worker gets its own file
@@ -46,4 +47,12 @@ def ordinary_task() -> int:
     """Wait for `ORDINARY_S`, count the run and return a value. This is the task of `bench.ordinary`."""
     time.sleep(ORDINARY_S)
     count_run()
+    return 1
+
+
+def steady_task(submitted_s: float, run_s: float) -> int:
+    """Log the time since the submit, wait, and return a value. This is the task of `bench.steady`."""
+    with (Path(os.environ["BENCH_COUNTS"]) / WAITS).open("a") as waits:
+        print(time.time() - submitted_s, file=waits)
+    time.sleep(run_s)
     return 1

@@ -1,4 +1,4 @@
-"""Draws the benchmark results: figures against their targets, comparisons with other systems, and the leader's cost.
+"""Draws the benchmark results: figures against their targets, comparisons with other systems, and CPU costs.
 
 A report is the JSON output of one benchmark. Its "figures" map the name of each metric to a summary with "median",
 "min", "max", "unit", "target" and "at_most" (whether the target is an upper bound). Its "peers" hold the figures of
@@ -15,6 +15,12 @@ from bench.plots.flood_charts import NOT_INSTALLED, OWN_COLOUR, Figure
 
 MISSED_COLOUR = "#c05020"
 PEER_COLOUR = "#b0b0b0"
+STEADY_SYSTEMS = {  # the label, colour and line style of each
+    "three_nodes": ("Quorate, three nodes", OWN_COLOUR, "-"),
+    "one_node": ("Quorate, one node", OWN_COLOUR, "--"),
+    "celery": ("Celery", MISSED_COLOUR, "-"),
+    "dramatiq": ("Dramatiq", "#707070", "-"),
+}
 LINE_INCHES = 0.2
 FACTOR_MAX = 1000.0  # caps the bar of a time that is close to zero
 
@@ -28,6 +34,8 @@ def draw(reports: Sequence[Mapping[str, Any]], where: Path) -> str:
     for report in reports:
         if report["bench"] == "scale":
             pictures["leader.svg"] = _leader_chart(report["figures"])
+        elif report["bench"] == "steady":
+            pictures["cores.svg"] = _cores_chart(report["figures"])
     for name, picture in pictures.items():
         picture.savefig(where / name, metadata={"Date": None})
     return f"charts: {', '.join(str(where / name) for name in pictures)}"
@@ -95,6 +103,27 @@ def _leader_chart(figures: Mapping[str, Any]) -> Any:
         axes.set_xlabel("nodes, three of which vote", fontsize=8)
         axes.set_xticks(list(by_node_count))
         axes.set_ylim(bottom=0)
+    return picture
+
+
+def _cores_chart(figures: Mapping[str, Any]) -> Any:
+    """Draw the cores that each system uses against the rate of tasks that it has achieved."""
+    picture = Figure(figsize=(7, 3.6), layout="constrained")
+    axes = picture.subplots()
+    for system, (label, colour, style) in STEADY_SYSTEMS.items():
+        # The figures have names such as `celery_at_50_cores`.
+        cases = [name.removesuffix("_rate") for name in figures if name.startswith(system) and name.endswith("_rate")]
+        if points := sorted((figures[f"{case}_rate"]["median"], figures[f"{case}_cores"]["median"]) for case in cases):
+            axes.plot(*zip(*points, strict=True), label=label, color=colour, linestyle=style, marker="o")
+    axes.set(xscale="log", yscale="log", xlabel="tasks per second, submitted one by one", ylabel="cores")
+    axes.set_xticks([5, 10, 20, 50, 100, 200, 500])
+    axes.set_yticks([0.02, 0.05, 0.1, 0.2, 0.5, 1, 2])
+    for axis in (axes.xaxis, axes.yaxis):
+        axis.set_major_formatter(lambda value, _: f"{value:g}")
+    axes.minorticks_off()
+    axes.grid(color="#e8e8e8")
+    axes.legend(frameon=False)
+    axes.spines[["top", "right"]].set_visible(False)
     return picture
 
 
