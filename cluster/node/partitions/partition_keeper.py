@@ -15,8 +15,8 @@ follows:
 
 This module's thread wakes on every change of the table or the Raft group. It asks `NodeGrants` what to do, passes the
 grants to the readers, and proposes the next change to the table. The thread never blocks, so a handover takes only two
-Raft commands plus the readers' own work. While a node is absent, a second thread, `OwnerWatch`, lets the leader take its
-partitions away.
+Raft commands plus the readers' own work. While a node is absent, a second thread, `OwnerWatch`, lets the leader take
+its partitions away.
 
 Grants are read from the local replica of the ledger. A replica that has a grant also has everything that the previous
 owner recorded about its tasks before the release, so a reader can start immediately.
@@ -264,8 +264,9 @@ class OwnerWatch(OnDemandThread):
 
     def _missing(self) -> dict[int, str | None]:
         """Return the sessions in the table that are absent, with their nodes, or closed, with None."""
+        sessions = self._table.state.sessions  # read first, or a session that has just opened would seem closed
         nodes, present = {each.number: each.node for each in self._ledger.sessions() if each.open}, self._present()
-        return {each: nodes.get(each) for each in self._table.state.sessions if nodes.get(each) not in present}
+        return {each: nodes.get(each) for each in sessions if nodes.get(each) not in present}
 
     def _evict(self, missing: Mapping[int, str | None]) -> None:
         """Note which sessions are absent, and on the leader evict those that are overdue or closed."""
