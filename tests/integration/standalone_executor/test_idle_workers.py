@@ -10,32 +10,34 @@ from tests.integration.standalone_executor.executor_harness import await_file, a
 
 pytestmark = pytest.mark.integration
 
-BEATS = 4
+MISSED_BEATS = 4
+BUSY_WAKEUPS = 20  # more than a dozing thread has before `await_that` gives up
 
 
 def side_thread_wakeups(pid):
-    """Count the wake-ups of a worker's second thread during several heartbeat intervals."""
-    side = list(Path(f"/proc/{pid}/task").iterdir())[1] / "status"
-
-    def count():
-        return int(side.read_text().partition("\nvoluntary_ctxt_switches:")[2].split()[0])
-
-    before = count()
-    time.sleep(BEATS * BEAT_EVERY_S)
-    return count() - before
+    """Return how often a worker's second thread has woken up."""
+    status = list(Path(f"/proc/{pid}/task").iterdir())[1] / "status"
+    return int(status.read_text().partition("\nvoluntary_ctxt_switches:")[2].split()[0])
 
 
 @pytest.mark.parametrize("handler", ["wait_for", "wait_in_thread"])
 def test_an_idle_worker_sleeps_until_its_next_task(make_harness, tmp_path, handler):
     one, started, go = make_harness(), tmp_path / "started", tmp_path / "go"
     pid = one.value(handler, str(tmp_path), str(tmp_path / "first"))
-    await_that(lambda: side_thread_wakeups(pid) == 0, "the idle worker keeps waking up")
+    first_seen_at = {}  # by the number of wake-ups
+
+    def is_dozing():
+        seen_at = first_seen_at.setdefault(side_thread_wakeups(pid), time.monotonic())
+        return time.monotonic() - seen_at > MISSED_BEATS * BEAT_EVERY_S
+
+    await_that(is_dozing, "the idle worker keeps waking up")
 
     seq = one.offer(handler, str(go), str(started))
     await_file(started)
     one.await_pids()
     busy = one.executor.place(seq, handler).pid
+    before = side_thread_wakeups(busy)
 
-    assert all(side_thread_wakeups(busy) > 0 for _ in range(2))
+    await_that(lambda: side_thread_wakeups(busy) > before + BUSY_WAKEUPS, "the busy worker sends no heartbeats")
     go.touch()
     assert one.outcome(seq).error is None
