@@ -33,7 +33,7 @@ keys = KeyService(listen, peers.split(","), folder, joining=joining == "True")
 keys.start()
 if joining != "True":
     keys.wait_ready(60)
-    print(listen, "is ready", file=sys.stderr, flush=True)
+    print("is ready", file=sys.stderr, flush=True)
 sys.stdin.read()
 keys.stop()
 """
@@ -79,16 +79,16 @@ class Group:
         if not released.exists():
             unpack_release("0.2", released)
         arguments = [str(self.folder / address), address, ",".join(founders), str(address not in founders)]
-        with (self.folder / "old.log").open("ab") as log:
+        with (self.folder / f"{address}.log").open("wb") as log:
             self.old[address] = subprocess.Popen(
                 [sys.executable, "-c", OLD_NODE, *arguments], cwd=released, stdin=subprocess.PIPE, stderr=log
             )
 
     def old_is_ready(self, address: str) -> bool:
-        return f"{address} is ready" in self.old_log()
+        return "is ready" in self.old_log(address)
 
-    def old_log(self) -> str:
-        return (self.folder / "old.log").read_text()
+    def old_log(self, address: str) -> str:
+        return (self.folder / f"{address}.log").read_text()
 
     def stop(self, address: str) -> None:
         if (member := self.new.pop(address, None)) is not None:
@@ -97,7 +97,7 @@ class Group:
         else:
             process = self.old.pop(address)
             process.communicate(timeout=WITHIN_S)
-            assert process.returncode == 0, self.old_log()
+            assert process.returncode == 0, self.old_log(address)
 
     def await_switch(self) -> None:
         until(lambda: all(member.table.is_switched for member in self.new.values()))
@@ -116,7 +116,7 @@ def test_the_switch_does_not_wait_for_an_absent_node_and_keeps_its_version(group
     a, b, c, _ = group.addresses
     for address in (a, b, c):  # the first election needs every founder
         group.start_old(address)
-    until(lambda: all(group.old_is_ready(address) for address in (a, b, c)))
+    until(lambda: all(group.old_is_ready(address) for address in (a, b, c)), "the old founders are ready")
     for address in (a, b, c):
         group.stop(address)
     for address in (a, b):
@@ -141,7 +141,7 @@ def test_an_old_node_is_refused_by_name_until_it_is_upgraded(group: Group, caplo
     first, _, _ = (group.start(address) for address in founders)
     group.await_switch()
     group.start_old(old)
-    until(lambda: f"upgrade {old}" in caplog.text and f"upgrade {old}" in group.old_log())
+    until(lambda: f"upgrade {old}" in caplog.text and f"upgrade {old}" in group.old_log(old))
     assert old not in first.keys.linked()
 
     group.stop(old)
