@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.batch import ANY_PARAMETERS as ANY_PARAMETERS
     from quorate.executor.handlers.batch import size_after as size_after
     from quorate.executor.handlers.context import NOTE_CHARS_MAX as NOTE_CHARS_MAX
+    from quorate.executor.handlers.declaration import NAME_CHARS_MAX as NAME_CHARS_MAX
     from quorate.executor.handlers.declaration import TimeLimit as TimeLimit
     from quorate.executor.handlers.declared_functions import DeclaredFunction as DeclaredFunction
     from quorate.executor.handlers.declared_functions import declared_function as declared_function
@@ -108,7 +109,7 @@ _NAMES = {  # module -> the names that it provides
     "handlers.annotated_parameters": ("encode_for",),
     "handlers.batch": ("ANY_PARAMETERS", "size_after"),
     "handlers.context": ("NOTE_CHARS_MAX",),
-    "handlers.declaration": ("TimeLimit",),
+    "handlers.declaration": ("NAME_CHARS_MAX", "TimeLimit"),
     "handlers.declared_functions": ("DeclaredFunction", "declared_function", "note_function"),
     "handlers.entry_points": ("entry_points",),
     "handlers.guarantee": ("check_name",),

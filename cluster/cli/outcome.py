@@ -21,7 +21,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.cluster_file import api_addresses
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, SettingsError, Unavailable, WaitTimeout
-from quorate.cluster.values.task_ids import parse_key
+from quorate.cluster.values.task_ids import Alias, key_or_alias
 
 View = TypeVar("View")
 
@@ -45,12 +45,10 @@ def duration_option(flag: str, help: str, *, least_s: float = 0.0, **more: Any) 
 
 
 def key_argument(help: str) -> Any:
-    """Return an argument that takes task keys, as numbers or in the UUID form of Celery's task IDs."""
+    """Return an argument that takes task keys or aliases. `with_client` replaces the aliases with their keys."""
 
-    def key(text: str) -> int:
-        if (found := parse_key(str(text))) is None:
-            raise typer.BadParameter(f"{str(text)[:40]!r} is not a task key: keys are positive integers")
-        return found
+    def key(text: str) -> int | Alias:
+        return key_or_alias(str(text))
 
     return typer.Argument(parser=key, metavar="KEY", help=help, show_default=False)
 
@@ -66,9 +64,9 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print the output as JS
 TimeoutOption = Annotated[float, duration_option("--timeout", "How long to wait, such as 30s or 5m.")]
 NodeArgument = Annotated[str, typer.Argument(metavar="HOST:PORT", help="The node's --listen address.")]
 WhoOption = Annotated[str | None, typer.Option("--who", help="Name to record for this change. Default: USER@HOST.")]
-KeyArgument = Annotated[int, key_argument("Key of the task.")]
-KeysArgument = Annotated[list[int], key_argument("Keys of the tasks.")]
-OptionalKeysArgument = Annotated[list[int] | None, key_argument("Keys of the tasks.")]
+KeyArgument = Annotated[int, key_argument("Key, alias or Celery ID of the task.")]
+KeysArgument = Annotated[list[int], key_argument("Keys, aliases or Celery IDs of the tasks.")]
+OptionalKeysArgument = Annotated[list[int] | None, key_argument("Keys, aliases or Celery IDs of the tasks.")]
 YesOption = Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")]
 
 

@@ -340,6 +340,10 @@ class AsyncClient(ClientState):
         """Return the key of the task that has an idempotency key, or 0. See `Client.find_unique`."""
         return await self._run(self._conversation.ask("FindUnique", self._timeout_s, value=value))
 
+    async def find_alias(self, alias: str) -> int:
+        """Return the key of the latest task with an alias, or 0. See `Client.find_alias`."""
+        return await self._run(self._conversation.ask("FindAlias", self._timeout_s, alias=alias))
+
     async def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
         """List the tasks that are not due yet. See `Client.delayed`."""
         return await self._run(self._conversation.ask("Delayed", self._timeout_s, handler=handler, limit=limit))

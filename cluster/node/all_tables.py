@@ -13,6 +13,7 @@ from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.consensus import Table
 
 
@@ -30,4 +31,5 @@ def new_tables() -> list[Table]:
         orders.bursts,
         permits,
         permits.pauses,
+        AliasTable(),
     ]

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from quorate.cluster.node.retries.retry_record import last_error
 from quorate.cluster.values.formats.dead_record import DeadRecord
-from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope, tenant_id_of
+from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope, alias_of, tenant_id_of
 from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import RunView
 
@@ -27,6 +27,7 @@ def describe(envelope: Envelope, priority: str) -> TaskDescription:
         expires_ms=max(0, envelope.expires_ms),
         failed_attempts=max(0, envelope.after),
         error=last_error(envelope),
+        alias=alias_of(envelope.options),
     )
 
 

@@ -71,6 +71,7 @@ from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Routes
@@ -131,7 +132,7 @@ class LocalParts:
         self.labels = ClusterLabels(settings.listen, failed=failed)
         self.schedules_changed = threading.Event()
         self.schedules = SchedulesTable(self.schedules_changed.set)
-        self.cancels, self.orders = CancelsTable(), OrderTable()
+        self.cancels, self.orders, self.aliases = CancelsTable(), OrderTable(), AliasTable()
         self.version, self.partitions, self.permits = VersionTable(), PartitionsTable(), PermitsTable()
         self.inbox, self.reports = FlowInbox(), TaskReports()
         self.ledger = KeyService(
@@ -154,6 +155,7 @@ class LocalParts:
                 self.orders.bursts,
                 self.permits,
                 self.permits.pauses,
+                self.aliases,
             ],
             on_failure=failed,
             bind=settings.bound(settings.listen),
@@ -342,6 +344,7 @@ class Parts:
             ledger=ledger,
             topic_ownership=self._ownership,
             submits=submits,
+            aliases=core.aliases,
             tasks=task_states,
             explanations=TaskInspector(
                 core,

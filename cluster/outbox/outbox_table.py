@@ -253,7 +253,7 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         return None
     times = parsed.get("at_ms", 0), parsed.get("expires_ms", 0)
     has_valid_times = all(isinstance(time_ms, int) and time_ms.bit_length() <= 64 for time_ms in times)
-    has_valid_texts = all(isinstance(parsed.get(name, ""), str) for name in ("order_key", "run_if"))
+    has_valid_texts = all(isinstance(parsed.get(name, ""), str) for name in ("order_key", "run_if", "alias"))
     has_valid_options = has_valid_texts and not why_invalid_cost(parsed.get("cost", 1))
     has_valid_debouncing = isinstance(parsed.get("debounce_key", ""), str) and all(
         isinstance(parsed.get(name, 0), int | float) for name in ("delay_s", "max_delay_s")

@@ -144,6 +144,7 @@ _TABLE = (
     OperatorCall("RenameHandler", "rename_handler", HandlersView, is_change=True),
     OperatorCall("FreeUnique", "free_unique", None, "key", is_change=True, role=Role.SUBMIT),
     OperatorCall("FindUnique", "find_unique", None, "key", role=Role.READ),
+    OperatorCall("FindAlias", "find_alias", None, "key", role=Role.READ),
     OperatorCall("RetryDead", "retry_dead", attempt_s=SCAN_S, is_change=True),
     OperatorCall("Output", "output", OutputView, "output", role=Role.READ),
     OperatorCall("Dead", "dead", DeadPage, attempt_s=SCAN_S, role=Role.READ, check=_dead_filter),

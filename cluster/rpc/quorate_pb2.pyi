@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class NewTask(_message.Message):
-    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if")
+    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias", "awaits_handler")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -32,6 +32,8 @@ class NewTask(_message.Message):
     MAX_DELAY_S_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     RUN_IF_FIELD_NUMBER: _ClassVar[int]
+    ALIAS_FIELD_NUMBER: _ClassVar[int]
+    AWAITS_HANDLER_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     arguments: bytes
@@ -56,7 +58,9 @@ class NewTask(_message.Message):
     max_delay_s: float
     after: bytes
     run_if: str
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ..., after: _Optional[bytes] = ..., run_if: _Optional[str] = ...) -> None: ...
+    alias: str
+    awaits_handler: bool
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ..., after: _Optional[bytes] = ..., run_if: _Optional[str] = ..., alias: _Optional[str] = ..., awaits_handler: _Optional[bool] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("tasks", "are_similar")
@@ -115,7 +119,7 @@ class ReserveResponse(_message.Message):
     def __init__(self, first: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
 
 class TaskDescription(_message.Message):
-    __slots__ = ("handler", "tenant", "kind", "priority", "guarantee", "cost", "submitted_ms", "expires_ms", "failed_attempts", "error")
+    __slots__ = ("handler", "tenant", "kind", "priority", "guarantee", "cost", "submitted_ms", "expires_ms", "failed_attempts", "error", "alias")
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     TENANT_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -126,6 +130,7 @@ class TaskDescription(_message.Message):
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    ALIAS_FIELD_NUMBER: _ClassVar[int]
     handler: str
     tenant: str
     kind: str
@@ -136,7 +141,8 @@ class TaskDescription(_message.Message):
     expires_ms: int
     failed_attempts: int
     error: str
-    def __init__(self, handler: _Optional[str] = ..., tenant: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., cost: _Optional[int] = ..., submitted_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    alias: str
+    def __init__(self, handler: _Optional[str] = ..., tenant: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., cost: _Optional[int] = ..., submitted_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ..., alias: _Optional[str] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
     __slots__ = ("keys", "with_result", "with_description")
@@ -760,6 +766,18 @@ class FindUniqueRequest(_message.Message):
     def __init__(self, value: _Optional[str] = ...) -> None: ...
 
 class FindUniqueResponse(_message.Message):
+    __slots__ = ("key",)
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    def __init__(self, key: _Optional[int] = ...) -> None: ...
+
+class FindAliasRequest(_message.Message):
+    __slots__ = ("alias",)
+    ALIAS_FIELD_NUMBER: _ClassVar[int]
+    alias: str
+    def __init__(self, alias: _Optional[str] = ...) -> None: ...
+
+class FindAliasResponse(_message.Message):
     __slots__ = ("key",)
     KEY_FIELD_NUMBER: _ClassVar[int]
     key: int

@@ -210,6 +210,11 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueResponse.FromString,
                 _registered_method=True)
+        self.FindAlias = channel.unary_unary(
+                '/quorate.v1.Quorate/FindAlias',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.FindAliasRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.FindAliasResponse.FromString,
+                _registered_method=True)
         self.RetryDead = channel.unary_unary(
                 '/quorate.v1.Quorate/RetryDead',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.SerializeToString,
@@ -474,6 +479,12 @@ class QuorateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FindAlias(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RetryDead(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -702,6 +713,11 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.FindUnique,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.FindUniqueResponse.SerializeToString,
+            ),
+            'FindAlias': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindAlias,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.FindAliasRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.FindAliasResponse.SerializeToString,
             ),
             'RetryDead': grpc.unary_unary_rpc_method_handler(
                     servicer.RetryDead,
@@ -1782,6 +1798,33 @@ class Quorate:
             '/quorate.v1.Quorate/FindUnique',
             cluster_dot_rpc_dot_quorate__pb2.FindUniqueRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.FindUniqueResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindAlias(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/FindAlias',
+            cluster_dot_rpc_dot_quorate__pb2.FindAliasRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.FindAliasResponse.FromString,
             options,
             channel_credentials,
             insecure,

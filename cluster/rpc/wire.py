@@ -56,6 +56,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             one.unsure.extend(task.unsure)
         if task.metadata:
             one.metadata = task.metadata
+        if task.awaits_handler:
+            one.awaits_handler = True
         if task.trace:
             one.trace = task.trace
         options = _options(task)
@@ -84,7 +86,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     """Return the task in a message, with defaults for unset options."""
     options, unsure = _options(message), message.unsure
     arguments = join_zones(message.arguments, message.zones)
-    if options == _UNSET_VALUES and not (unsure or message.metadata):
+    if options == _UNSET_VALUES and not (unsure or message.metadata or message.awaits_handler):
         return NewTask(
             handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
         )
@@ -101,6 +103,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         unsure=tuple(unsure),
         trace=message.trace,
         metadata=message.metadata,
+        awaits_handler=message.awaits_handler,
         **values,
     )
 

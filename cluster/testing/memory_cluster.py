@@ -154,6 +154,9 @@ class MemoryCluster(MemoryQueues):
     def find_unique(self, value: str, *, timeout_s: float) -> int:
         return key_of_unique(self._ledger, value, self._now_ms())
 
+    def find_alias(self, alias: str, *, timeout_s: float) -> int:
+        return self.tasks.aliases.get(alias, 0)
+
     def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         return self.tasks.count(keys)
 
@@ -273,6 +276,8 @@ class MemoryCluster(MemoryQueues):
     def _submit(self, task: NewTask) -> Submitted:
         """Submit one task, and add it to `submitted` if it is new or has replaced the arguments of a debounced task."""
         answer = self.tasks.submit(task)
+        if answer.error is None and task.alias:
+            self.tasks.aliases[task.alias] = answer.key
         if answer.error is None and (task.debounce_key or answer.key not in self._submitted):
             self._submitted[answer.key] = _submitted_task(task, answer.key, *self._arguments_of(task))
         return answer

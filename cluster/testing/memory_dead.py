@@ -64,6 +64,8 @@ class MemoryDead:
             self._ledger.bind(f"{DEAD_VALUE}{view.key}", new_key, FOREVER_MS, now_ms=self._now_ms())
             envelope = awaiting_retries(found.envelope, self._ledger, self._settled.__contains__)
             tasks.store(new_key, encode_envelope(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
+            if found.alias:
+                tasks.aliases[found.alias] = new_key
         else:
             tasks.discarded.add(view.key)
         settlement = Settlement(

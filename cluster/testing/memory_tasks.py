@@ -141,6 +141,7 @@ class MemoryTasks:
         self._due: list[tuple[int, int]] = []  # a heap of (due time, key); some of the tasks may have finished since
         self._dependents: dict[int, list[int]] = {}  # the blocked keys, by the key that each watches
         self.discarded: set[int] = set()  # the dead tasks that were discarded
+        self.aliases: dict[str, int] = {}
         self._results: dict[int, bytes] = {}
         self._dead_letters: dict[int, StoreDead] = {}
         self.ended_runs: list[EndedRun] = []  # in the order in which they ended
@@ -148,7 +149,9 @@ class MemoryTasks:
     def refusal_or_options(self, task: NewTask) -> Submitted | Mapping[str, str]:
         """Validate a task as a node does. Return the refusal, or the envelope options for its guarantee."""
         call = call_shape(task.arguments)
-        options = self.known.options_or_refusal(task.handler, call, task.priority, task.guarantee, task.unsure)
+        options = self.known.options_or_refusal(
+            task.handler, call, task.priority, task.guarantee, task.unsure, awaits_handler=task.awaits_handler
+        )
         if isinstance(options, Submitted):
             return replace(options, key=task.key)
         return self.known.refuse_task(task, self._now_ms(), self._ledger.high_water(), is_behind=False) or options

@@ -13,7 +13,17 @@ from quorate.cluster.values.task import TASK_OPTIONS
 # Callers write `at` for the field `at_ms`.
 OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at", "unique_scope"}
 # These were not options in version 0.1, so as keywords of `submit` they are still passed to the handler.
-NOT_SUBMIT_KEYWORDS = {"unique_scope", "tenant", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if"}
+NOT_SUBMIT_KEYWORDS = {
+    "unique_scope",
+    "tenant",
+    "order_key",
+    "cost",
+    "debounce_key",
+    "max_delay_s",
+    "after",
+    "run_if",
+    "alias",
+}
 _HANDLER_OPTION_HINT = "it is an option of the handler: use @handler({}=...)"
 HINTS = {
     "countdown": "did you mean 'delay_s'?",

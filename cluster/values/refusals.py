@@ -14,6 +14,8 @@ from hashlib import blake2b
 from quorate.cluster.values.dependencies import Dependencies, highest_dependency, why_not_after
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.envelope import (
+    ALIAS,
+    ALIAS_CHARACTERS_MAX,
     COST,
     DEPENDENCIES,
     EXPIRES,
@@ -42,6 +44,7 @@ TENANT_DIGEST_BYTES = 8  # among a million tenants, the chance that any two shar
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
 STILL_WRITING = "Kafka is slow, and this node is still writing the record"
 DEBOUNCING_NEEDS_UPGRADE = "debounce_key is not available until all nodes run version 0.4 or later"
+ALIAS_NEEDS_UPGRADE = "alias is not available until all nodes run version 0.6 or later"
 SIMILARITY_MIN = 0.7  # for suggesting a handler name; 1.0 means identical
 
 
@@ -66,12 +69,15 @@ def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitt
 
 
 def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
-    """Return a refusal if the task's unique value, order key, debounce key, cost, delay or expiry is invalid."""
+    """Return a refusal if the task's unique value, alias, order key, debounce key, cost or times are invalid."""
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
     if task.unique and not UNIQUE_FOR_MIN_S <= task.unique_for_s <= UNIQUE_FOR_MAX_S:
         error = f"unique_for_s is {task.unique_for_s:g}: use 0.001 to {UNIQUE_FOR_MAX_S:g} seconds"
+        return Submitted(key=task.key, error=error, code="invalid")
+    if len(task.alias) > ALIAS_CHARACTERS_MAX:
+        error = f"the alias has {len(task.alias)} characters: shorten it to at most {ALIAS_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
     if reason := why_not_ordered(task) or why_not_debounced(task) or (task.cost != 1 and why_invalid_cost(task.cost)):
         return Submitted(key=task.key, error=reason, code="invalid")
@@ -209,6 +215,8 @@ def encode_new_task(
         options = {**options, ORDER: order_of(task)}
     if task.after:
         options = {**options, DEPENDENCIES: Dependencies(task.after, str(task.run_if))}
+    if task.alias:
+        options = {**options, ALIAS: task.alias}
     if task.cost != 1:
         options = {**options, COST: task.cost}
     if expires_ms:

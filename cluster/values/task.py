@@ -65,6 +65,7 @@ class NewTask:
         trace: The W3C `traceparent` of the submitting span, or empty.
         module: The module that defines the submitted function, or empty if the handler was given by name.
         metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192. Nodes of version 0.2.0 drop them.
+        awaits_handler: Accept the task even if no node has its handler. It then waits for that handler.
     """
 
     handler: str
@@ -74,6 +75,7 @@ class NewTask:
     trace: str = ""
     module: str = field(default="", compare=False)
     metadata: bytes = b""
+    awaits_handler: bool = False
     priority: str = option("normal", "Priority within the lane: high, normal or low.")
     kind: str = option("", "Category of the handler's work whose cost is measured separately.")
     unique: str = option("", "Idempotency key: submits with the same value are one task and get the same key.")
@@ -102,6 +104,7 @@ class NewTask:
     run_if: str = option(
         "succeeded", "With after: run if all of those tasks have succeeded, or finished, or if any has failed."
     )
+    alias: str = option("", "Your own ID for the task, which commands and the web UI accept in place of its key.")
 
 
 TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
@@ -167,6 +170,7 @@ class TaskDescription:
         expires_ms: When it expires, in milliseconds since the Unix epoch, or 0.
         failed_attempts: The number of its last failed attempt, or 0.
         error: The first line of its last error, or empty.
+        alias: Its `alias` option.
     """
 
     handler: str
@@ -179,6 +183,7 @@ class TaskDescription:
     expires_ms: int | None = None
     failed_attempts: int | None = None
     error: str | None = None
+    alias: str | None = None
 
     @property
     def options(self) -> dict[str, str | int]:

@@ -31,6 +31,20 @@ def parse_key(text: str) -> int | None:
     return int(text) if is_number and 0 < int(text) < 1 << 63 else None
 
 
+class Alias(str):
+    """The `alias` option of a task, where a key would do as well."""
+
+
+def key_or_alias(text: str) -> int | Alias:
+    """Read an operator's name for a task. An alias that looks like a key needs the prefix `alias:`."""
+    return parse_key(text) or Alias(text.removeprefix("alias:"))
+
+
+def unknown_task(alias: str) -> str:
+    """Return the error message for a text that names no task."""
+    return f"{alias[:60]!r} is not a task key, which is a positive integer, nor the alias or Celery ID of a recent task"
+
+
 def parse_salt(text: str) -> int | None:
     """Return the salt of a key in UUID form, or None for any other text."""
     found = _UUID.fullmatch(text)

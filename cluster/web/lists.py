@@ -17,7 +17,7 @@ from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.task import TaskState
-from quorate.cluster.values.task_ids import parse_key
+from quorate.cluster.values.task_ids import key_or_alias, parse_key, unknown_task
 from quorate.cluster.values.views import DeadFilter, DoubtView, RunView, TaskFilter
 from quorate.cluster.web.snapshots import Json
 
@@ -60,7 +60,7 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
 async def task(client: AsyncClient, params: QueryParams) -> Json:
     """Return everything that is known about one task."""
     unique = params.get("unique", "")
-    key = await client.find_unique(unique) if unique else key_of(params.get("key", ""))
+    key = await client.find_unique(unique) if unique else await _find(client, params.get("key", ""))
     if not key:
         raise Refused(f"no task has the idempotency key {unique[:100]!r}, or its deduplication window has ended")
     zone = params.get("zone_s", "")  # the browser's UTC offset in seconds
@@ -173,6 +173,14 @@ LISTS: Mapping[str, Callable[[AsyncClient, QueryParams], Awaitable[Json]]] = {
     "schedules": schedules,
     "limits": limits,
 }
+
+
+async def _find(client: AsyncClient, text: str) -> int:
+    """Return the key that a key or an alias names. Raises `Refused`."""
+    named = key_or_alias(text)
+    if not (key := named if isinstance(named, int) else await client.find_alias(named)):
+        raise Refused(unknown_task(text))
+    return key
 
 
 def key_of(text: str) -> int:

@@ -39,14 +39,21 @@ from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.log.records import parse_place
-from quorate.cluster.values.task_ids import parse_key
+from quorate.cluster.values.task_ids import key_or_alias
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView
 
 NAMES_MAX = 1000  # per command line
 ERRORS_SHOWN = 5
-NAMES_HELP = "Task keys, or the PARTITION:OFFSET of a record that is not a valid task."
+NAMES_HELP = "Task keys, aliases or Celery IDs, or the PARTITION:OFFSET of a record that is not a valid task."
 
-NamesArgument = Annotated[list[str] | None, typer.Argument(metavar="KEY", help=NAMES_HELP, show_default=False)]
+
+def name(text: str) -> int | str:
+    """Parse one of the `names`. `with_client` then replaces an alias with its key."""
+    return text if parse_place(text) else key_or_alias(text)
+
+
+NAMES = typer.Argument(parser=name, metavar="KEY", help=NAMES_HELP, show_default=False)
+NamesArgument = Annotated[list[str] | None, NAMES]
 SinceOption = Annotated[str, past_option("--since", "Only tasks that failed since")]
 ErrorOption = Annotated[str, typer.Option("--error", metavar="TEXT", help="Only tasks whose error contains this text.")]
 OutcomeOption = Annotated[
@@ -75,22 +82,12 @@ def _filter(
     """Validate the command's arguments and build the filter. Raises `Refused`."""
     if outcome not in ("", *FINAL_FAILURES):
         raise Refused(f"--outcome is {outcome[:20]!r}: give {' or '.join(FINAL_FAILURES)}")
-    keys: list[int] = []
-    places: list[str] = []
-    for name in names or ():
-        if (key := parse_key(name)) is not None:
-            keys.append(key)
-        elif parse_place(name):
-            places.append(name)
-        else:
-            raise Refused(
-                f"{name[:40]!r} is neither a task key nor the PARTITION:OFFSET of a record in the dead-letter topic"
-            )
-    if len(names or ()) > NAMES_MAX:
-        raise Refused(f"too many keys ({len(names or ())}): give at most {NAMES_MAX}, or use a filter")
+    names = names or []
+    if len(names) > NAMES_MAX:
+        raise Refused(f"too many keys ({len(names)}): give at most {NAMES_MAX}, or use a filter")
     return DeadFilter(
-        keys=tuple(keys),
-        places=tuple(places),
+        keys=tuple(one for one in names if isinstance(one, int)),
+        places=tuple(one for one in names if isinstance(one, str)),
         handler=handler,
         since_ms=past_ms("--since", since),
         error=error,
@@ -135,11 +132,7 @@ def list_dead(
 
 @dead.command("show")
 @with_client
-def show_dead(
-    client: Client,
-    names: Annotated[list[str], typer.Argument(metavar="KEY", help=NAMES_HELP, show_default=False)],
-    json_output: JsonOption = False,
-) -> None:
+def show_dead(client: Client, names: Annotated[list[str], NAMES], json_output: JsonOption = False) -> None:
     """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones."""
     selection = _filter(names)
     found = {_name(task): task for page in client.dead(selection, with_arguments=True) for task in page.tasks}
@@ -148,7 +141,7 @@ def show_dead(
     else:
         for task in found.values():
             _print_task(task)
-    if missing := [name for name in names if not any(name in (str(task.key), task.place) for task in found.values())]:
+    if missing := [str(one) for one in names if not any(one in (task.key, task.place) for task in found.values())]:
         raise error_exit(f"not in the dead-letter queue: {', '.join(missing)}", EXIT_FAILED)
 
 
@@ -227,7 +220,7 @@ def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str
         for task in failed[:ERRORS_SHOWN]:
             echo(f"{task.key or task.place}: {task.error}")
     found = {str(task.key) for task in (*done, *failed)} | {task.place for task in (*done, *failed)}
-    missing = [str(name) for name in (*selection.keys, *selection.places) if str(name) not in found]
+    missing = [str(one) for one in (*selection.keys, *selection.places) if str(one) not in found]
     if missing:
         raise error_exit(f"not in the dead-letter queue: {', '.join(missing[:ERRORS_SHOWN])}", EXIT_FAILED)
     if failed:

@@ -55,7 +55,7 @@ FLAG_TYPES: Mapping[str, tuple[Any, Any]] = {
     "run_if": (RunIf, RunIf.SUCCEEDED),
 }
 METAVARS = {"at": "TIME", "tenant": "NAME", "after": "KEY,..."} | dict.fromkeys(
-    ("unique", "unique_scope", "order_key", "debounce_key"), "VALUE"
+    ("unique", "unique_scope", "order_key", "debounce_key", "alias"), "VALUE"
 )
 
 

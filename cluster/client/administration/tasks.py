@@ -114,6 +114,17 @@ class TaskMethods(BlockingCalls):
         """
         return self._run(self._conversation.ask("FindUnique", self._timeout_s, value=value))
 
+    def find_alias(self, alias: str) -> int:
+        """Look a task up by the ID that your application has given it, such as a Celery task ID.
+
+        Args:
+            alias: The `alias` option of its submit.
+
+        Returns:
+            The key of the latest task with that alias, or 0 if there is none or the alias has expired.
+        """
+        return self._run(self._conversation.ask("FindAlias", self._timeout_s, alias=alias))
+
     def output(self, key: int) -> OutputView | None:
         """Return the end of a task's printed and logged output.
 

@@ -52,6 +52,7 @@ class SharedOptions(TypedDict, total=False):
     max_delay_s: float
     after: object
     run_if: str
+    alias: str
 
 
 class TaskOptions(SharedOptions, total=False):

@@ -19,6 +19,7 @@ from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
@@ -35,6 +36,7 @@ class ApiComponents:
     ledger: KeyService
     topic_ownership: TopicOwnership
     submits: Submits
+    aliases: AliasTable
     tasks: NodeTasks
     cancels: Cancels
     dead: DeadTasks

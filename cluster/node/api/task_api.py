@@ -87,11 +87,31 @@ class TaskApi:
         Raises:
             Unavailable: No quorum responded in time.
         """
+        self._catch_up(timeout_s)
+        return key_of_unique(self._components.ledger, value, wall_clock_ms())
+
+    def find_alias(self, alias: str, *, timeout_s: float) -> int:
+        """Look a task up by its alias.
+
+        Args:
+            alias: The `alias` option of a submit.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The key of the latest task with that alias, or 0.
+
+        Raises:
+            Unavailable: No quorum responded in time.
+        """
+        self._catch_up(timeout_s)
+        return self._components.aliases.key_of(alias)
+
+    def _catch_up(self, timeout_s: float) -> None:
+        """Update this node's replica of the ledger, because another node may just have accepted a task."""
         try:
-            self._components.ledger.barrier(timeout_s=timeout_s)  # another node may just have accepted the task
+            self._components.ledger.barrier(timeout_s=timeout_s)
         except TimeoutError:
             raise Unavailable("no quorum responded in time: try again") from None
-        return key_of_unique(self._components.ledger, value, wall_clock_ms())
 
     def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         """Count tasks by state.

@@ -9,7 +9,7 @@ on another node. A retry therefore takes three steps (`docs/decisions/0012-dead-
 
 1. Bind a new key to the dead key in the ledger (`KeyService`). The first binding wins, so a repeated command gets the
    same new key.
-2. Store the new task in Kafka. Its envelope names the dead key in `retry_of`.
+2. Store the new task in Kafka. Its envelope names the dead key in `retry_of`, and it takes over the alias.
 3. Settle the dead task.
 
 A retry with corrected arguments brings its own new key. If the binding has another key, the task may already be stored
@@ -46,7 +46,8 @@ from quorate.cluster.node.dead_letters.settled_dead import Unsettled
 from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.members.other_nodes import OtherNodes
-from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
+from quorate.cluster.node.submitting.aliases import AliasRow
+from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_aliases, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Exhausted, RecordError, Refused, Unavailable
@@ -292,9 +293,17 @@ class DeadTasks:
             for key, (one, topic, record) in zip(new_keys, retries, strict=True)
         ]
         stored = bind_and_store(self.ledger, self.producer, tasks, timeout_s=max(0.1, deadline - time.monotonic()))
+        aliases = [
+            AliasRow(one.alias, result.key, wall_clock_ms())
+            for (one, _, _), result in zip(retries, stored, strict=True)
+            if one.alias and result.error is None
+        ]
+        alias_error = assign_aliases(self.ledger, aliases, deadline)
         settled, views = [], []
         for (one, _, _), result in zip(retries, stored, strict=True):
-            if result.error is None:
+            if alias_error and one.alias and result.error is None:
+                views.append(one.settled_view(result.key, f"its alias was not moved ({alias_error}): retry it again"))
+            elif result.error is None:
                 settled.append((one, result.key))
             else:
                 failed(one)

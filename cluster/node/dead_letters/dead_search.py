@@ -30,6 +30,7 @@ from quorate.cluster.values.formats.envelope import (
     RETRY_OF,
     REVISION,
     Envelope,
+    alias_of,
     decode_envelope,
     decode_key,
     retried_keys_of,
@@ -75,6 +76,10 @@ class FoundDead:
     def order(self) -> int:
         """The digest of the task's order key, or 0."""
         return 0 if self.envelope is None else self.envelope.order
+
+    @property
+    def alias(self) -> str:
+        return "" if self.envelope is None else alias_of(self.envelope.options)
 
     def settled_view(self, new_key: int = 0, error: str = "") -> SettledView:
         return SettledView(key=self.view.key, place=self.view.place, new_key=new_key, error=error)

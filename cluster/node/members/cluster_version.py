@@ -25,8 +25,13 @@ LINK_PROTOCOL = 2  # spoken by nodes that support CLUSTER_VERSION
 # The `protocol_min` of a table that has applied a command which version 0.4 added.
 LINK_PROTOCOL_0_4 = 3
 LINK_PROTOCOL_0_5 = 4  # the same for version 0.5
+LINK_PROTOCOL_0_6 = 5
 # By release: the link protocol that its nodes speak, and the field of a node's status that lists older nodes.
-RELEASES = {"0.4": (LINK_PROTOCOL_0_4, "not_upgraded"), "0.5": (LINK_PROTOCOL_0_5, "before_0_5")}
+RELEASES = {
+    "0.4": (LINK_PROTOCOL_0_4, "not_upgraded"),
+    "0.5": (LINK_PROTOCOL_0_5, "before_0_5"),
+    "0.6": (LINK_PROTOCOL_0_6, "before_0_6"),
+}
 
 
 def switch_command() -> list[Any]:

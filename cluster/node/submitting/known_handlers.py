@@ -21,7 +21,7 @@ from quorate.cluster.values.refusals import refuse_after, refuse_key, refuse_nam
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Guarantee, Handler
-from quorate.executor.internal_api import CallShape, model_refusal
+from quorate.executor.internal_api import NAME_CHARS_MAX, CallShape, model_refusal
 
 _handler_and_module = attrgetter("handler", "module")
 
@@ -61,18 +61,27 @@ class KnownHandlers:
             for task in tasks
         ]
 
-    def refuse_names(self, handler: str, priority: str) -> Submitted | None:
-        """Refuse an unknown handler or priority."""
+    def refuse_names(self, handler: str, priority: str, *, awaits_handler: bool = False) -> Submitted | None:
+        """Refuse an unknown handler or priority. With `awaits_handler`, any name that a handler may have is known."""
+        if awaits_handler and 0 < len(handler) <= NAME_CHARS_MAX:
+            return refuse_names(handler, priority, [handler])
         if handler in self.handlers and priority in PRIORITIES:
             return None
         others = self.directory()
         return refuse_names(handler, priority, {*self.handlers, *self.absent(), *others.handlers, *others.absent})
 
     def options_or_refusal(
-        self, handler: str, call: CallShape | None, priority: str, guarantee: str, unsure: Sequence[str] = ()
+        self,
+        handler: str,
+        call: CallShape | None,
+        priority: str,
+        guarantee: str,
+        unsure: Sequence[str] = (),
+        *,
+        awaits_handler: bool = False,
     ) -> Mapping[str, str] | Submitted:
         """Return the envelope options for the guarantee, or refuse what all tasks with these values have in common."""
-        if refused := self.refuse_names(handler, priority):
+        if refused := self.refuse_names(handler, priority, awaits_handler=awaits_handler):
             return refused
         if reason := call_refusal(handler, self.versions(handler), call, unsure):
             return Submitted(key=0, error=reason, code="invalid")

@@ -84,6 +84,7 @@ class Routes:
                 bool(task.delay_s or task.at_ms),
                 call_shape(task.arguments),
                 task.unsure,
+                task.awaits_handler,
             )
             for task in tasks
         ]
@@ -134,6 +135,7 @@ class Routes:
         is_delayed: bool,
         call: CallShape | None,
         unsure: tuple[str, ...],
+        awaits_handler: bool,
         count: int,
     ) -> Route | Submitted:
         """Return the route for `count` similar tasks, or a refusal if they are invalid or the backlog is too large.
@@ -141,7 +143,9 @@ class Routes:
         `call` has the number of their positional arguments and the names of their keyword arguments. `unsure` lists
         the keywords that look like misspelled options. The tasks are refused unless the handler has such parameters.
         """
-        options = self.known.options_or_refusal(handler, call, priority, guarantee, unsure)
+        options = self.known.options_or_refusal(
+            handler, call, priority, guarantee, unsure, awaits_handler=awaits_handler
+        )
         if isinstance(options, Submitted):
             return options
         kind = kind[:KIND_CHARACTERS_MAX]  # a longer one is refused when its envelope is encoded

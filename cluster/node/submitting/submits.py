@@ -9,7 +9,7 @@
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
 and `order_key`, which makes the tasks that share it run one at a time. Tasks with a `debounce_key` get their key from
-the ledger as they are written (`debounced_store.py`).
+the ledger as they are written (`debounced_store.py`). An `alias` is assigned after the write (`aliases.py`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
+from quorate.cluster.node.submitting.aliases import AliasRow
+from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_aliases, bind_and_store
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.key_blocks import OWNERSHIP_UNCONFIRMED, KeyBlocks
@@ -30,6 +31,7 @@ from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_dep
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.refusals import (
+    ALIAS_NEEDS_UPGRADE,
     DEBOUNCING_NEEDS_UPGRADE,
     STILL_WRITING,
     encode_new_task,
@@ -39,6 +41,7 @@ from quorate.cluster.values.refusals import (
 )
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of, must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
+from quorate.cluster.values.timing import times_of
 from quorate.consensus import ConsensusError, KeyService
 from quorate.executor import PAYLOAD_BYTES_MAX
 from quorate.executor.internal_api import call_shape
@@ -108,6 +111,10 @@ class Submits:
         if any(task.after for task in tasks) and self._older_than("0.5"):
             too_early = Submitted(key=0, error=AFTER_NEEDS_UPGRADE, code="unavailable")
             routes = [too_early if task.after else route for task, route in zip(tasks, routes, strict=True)]
+        has_aliases = any(task.alias for task in tasks)
+        if has_aliases and self._older_than("0.6"):
+            too_early = Submitted(key=0, error=ALIAS_NEEDS_UPGRADE, code="unavailable")
+            routes = [too_early if task.alias else route for task, route in zip(tasks, routes, strict=True)]
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
         answers = [self._refuse_task(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
@@ -156,14 +163,36 @@ class Submits:
             for index, stored in zip(debounced, self._store_debounced([*debounced.values()], deadline), strict=True):
                 answers[index] = stored
         answered = [answer for answer in answers if answer is not None]
+        if has_aliases:
+            answered = self._with_aliases(tasks, answered, now_ms, deadline)
         self._count_stored(tasks, answered)
         return self._known.with_warnings(tasks, answered)
+
+    def _with_aliases(
+        self, tasks: Sequence[NewTask], answers: list[Submitted], now_ms: float, deadline: float
+    ) -> list[Submitted]:
+        """Assign the aliases of the stored tasks. If that fails, their submits count as failed, and are repeated."""
+        rows = {
+            index: AliasRow(task.alias, answer.key, times_of(task, now_ms)[0] or int(now_ms))
+            for index, (task, answer) in enumerate(zip(tasks, answers, strict=True))
+            if task.alias and answer.error is None
+        }
+        if why := assign_aliases(self._ledger, list(rows.values()), deadline):
+            for index, row in rows.items():
+                key = tasks[index].key or row.key
+                error = f"the alias of task {key} was not stored ({why}): submit it again under the same key"
+                answers[index] = Submitted(key=key, error=error, code="unavailable")
+        return answers
 
     def _share_one_verdict(self, tasks: SimilarTasks) -> bool:
         """Return whether the tasks need nothing from the ledger, and validating one of them validates all."""
         return (
             not (
-                tasks.shared.unique or tasks.shared.after or must_arrive_in_order(tasks) or has_prefix(tasks.arguments)
+                tasks.shared.unique
+                or tasks.shared.after
+                or tasks.shared.alias
+                or must_arrive_in_order(tasks)
+                or has_prefix(tasks.arguments)
             )
             and 0 < min(tasks.keys) <= max(tasks.keys) < self._ledger.high_water()
             and max(map(len, tasks.arguments)) < PAYLOAD_BYTES_MAX // 2

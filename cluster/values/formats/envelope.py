@@ -59,11 +59,13 @@ FAILURES = "failures"  # in a retry, the number of failed attempts per retry rul
 DEPENDENCIES = "dependencies"  # the options `after` and `run_if` of the submit (`values/dependencies.py`)
 DOOMED = "doomed"  # why the task must be dead-lettered without a run
 TRACE = "trace"  # the `traceparent` of the span that submitted it
+ALIAS = "alias"  # the application's own ID for the task
 METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
 # The time zone names of the datetimes in the arguments. In memory they are a prefix of `arguments`, which older nodes
 # cannot read. Encoding moves them into this option and decoding moves them back, so an `Envelope` never has it.
 ZONES = "zones"
 
+ALIAS_CHARACTERS_MAX = 255
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
 KIND_CHARACTERS_MAX = 100  # each kind is measured separately, so kinds must be names rather than data
@@ -133,6 +135,11 @@ def tenant_of(options: Mapping[str, Any]) -> str:
 def tenant_id_of(options: Mapping[str, Any]) -> str:
     found = options.get(TENANT_ID, "")
     return found if type(found) is str else ""
+
+
+def alias_of(options: Mapping[str, Any]) -> str:
+    found = options.get(ALIAS, "")
+    return found if type(found) is str and len(found) <= ALIAS_CHARACTERS_MAX else ""
 
 
 def retried_keys_of(options: Mapping[str, Any]) -> tuple[int, ...]:

@@ -25,7 +25,7 @@ pytestmark = pytest.mark.unit
 DEFINED: dict[str, Any] = {one.name: one.default for one in TASK_OPTIONS}
 OF_CALLERS = {"at" if name == "at_ms" else name for name in DEFINED} | {"unique_scope"}
 OF_ONE_TASK = {"unique", "unique_for_s"}
-UNSCHEDULED = {"unique_scope", "tenant", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if"}
+UNSCHEDULED = {"unique_scope", "tenant", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias"}
 APART = {"priority", *UNSCHEDULED}  # may be arguments of a handler, so `options` takes them
 OF_TIME = {"delay_s", "at", "when_due"}  # a schedule has times of its own
 
