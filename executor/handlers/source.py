@@ -31,6 +31,8 @@ from quorate.executor.values.task import Form
 
 # A repeatable option of a Python source: a directory that is searched for modules before the node's own path.
 PATH = "path"
+VARIABLE = "variable"  # likewise repeatable: a NAME=VALUE for the environment in which the modules are imported
+PRELOAD = ("preload", "")  # an option with its value
 
 
 class Kind(StrEnum):
@@ -64,7 +66,8 @@ class Source:
         parts: The modules, files or services to load. See `Kind`.
         version: Version string.
         options: `(name, value)` pairs for the loader. For Python, each `("path", directory)` pair is searched for
-            modules before the node's own path.
+            modules before the node's own path, and each `("variable", "NAME=VALUE")` pair is set in the environment.
+            With `("preload", "")`, one process imports the modules, and the workers are forked from it.
         form: The type of runner to use, or `None` to choose it for each handler by measurement. A task that must run
             alone always gets a process to itself.
     """

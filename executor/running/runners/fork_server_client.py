@@ -27,6 +27,7 @@ CLOSE_S = 3.0  # the fork server gives its children one second to exit
 # A message from the fork server, and the descriptors that came with it. The messages are:
 #   ["forked", number, pid]       with the runner's pidfd, which the receiver must close, unless no descriptor was free
 #   ["failed", number, why]       the runner could not be started
+#   ["refused", number, why]      likewise, because its preloader could not load the handlers
 #   ["ended", number, code]       the runner has exited with this status, or with the negated signal number
 #   ["oversized", number, bytes]  the runner is being killed because it exceeds the memory limit
 ForkServerEvent = tuple[Any, list[int]]

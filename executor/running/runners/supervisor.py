@@ -217,6 +217,9 @@ class RunnerSupervisor:
                     self._selector.register(runner.pidfd, selectors.EVENT_READ, partial(self._on_exit, runner))
                 case "failed":
                     self._not_forked(runner, value, now)
+                case "refused":
+                    self._not_forked(runner, value, now)
+                    runner.refusal = value
                 case "ended":
                     runner.code = value
                 case "oversized":

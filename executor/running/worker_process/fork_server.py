@@ -4,7 +4,8 @@
 
 The node has threads, so it must not fork, and a fresh interpreter takes 50 to 100 ms to start. The fork server has
 already imported the worker's modules, but no handlers, and forks a worker in a millisecond. It reports each child's
-exit status to the node. Workers do not depend on it, and the node starts a new one if it dies.
+exit status to the node. Workers do not depend on it, and the node starts a new one if it dies. The workers
+of a source with the option `PRELOAD` come from a preloader instead (`preloader.py`), and the fork server adopts them.
 
 When a worker exits, its process group and its orphans (see `orphans.py`) are killed, so its subprocesses outlive it
 only if they have their own session. The fork server also kills a worker whose task outlives its lease. This is a
@@ -31,18 +32,21 @@ import socket
 import sys
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import NoReturn
 
 from quorate.executor.errors import FrameError
+from quorate.executor.handlers.source import PRELOAD, Source
 from quorate.executor.running.ipc.descriptors import receive, send
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import WorkerSpec, read_request
 from quorate.executor.running.system.linux_calls import ProcessExitWatcher, adopt_orphans
+from quorate.executor.running.worker_process import preloader
 from quorate.executor.running.worker_process.main import main as run_worker
 from quorate.executor.running.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 from quorate.executor.running.worker_process.orphans import kill_orphans, mark_worker, reap_orphans
+from quorate.executor.running.worker_process.preloaders import Preloaders
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
 LEASE_CHECK_S = 0.25  # a lease counts as expired one second early, and this interval must be far shorter
@@ -54,6 +58,7 @@ class Child:
     """A worker process. `number` is the node's ID for it, and `table` is the memory that it shares with the node."""
 
     number: int
+    source: Source
     pidfd: int
     table: SlotTable
 
@@ -65,12 +70,13 @@ class Child:
 class ForkServer:
     """Forks workers on request. Each child calls `run` with its spec, and exits with the returned status."""
 
-    def __init__(self, connection: socket.socket, run: Callable[[WorkerSpec], int]) -> None:
+    def __init__(self, connection: socket.socket, run: Callable[..., int]) -> None:
         self._connection, self._run = connection, run
         self._poll = select.poll()
         self._poll.register(connection.fileno(), select.POLLIN)
         self._children: dict[int, Child] = {}  # by pid
         self._pids: dict[int, int] = {}  # by pidfd
+        self._preloaders = Preloaders(self._poll, self._run_preloader)
         self._last_will: list[str] = []
         self._memory = MemoryWatch()
         self._memory_bytes_max = 0  # for each worker; 0 means no limit
@@ -85,12 +91,15 @@ class ForkServer:
             for fd, _ in self._poll.poll((CHECK_S if self._memory_bytes_max else LEASE_CHECK_S) * 1000):
                 if fd == self._node_fd:
                     return
-                if fd != self._connection.fileno():
+                if fd in self._preloaders:
+                    self._adopt_preloaded(fd)
+                elif fd != self._connection.fileno():
                     self._report_exit(self._pids[fd])
                 elif not self._handle_request():
                     return
             self._kill_expired_leases()
-            reap_orphans(self._children)
+            self._preloaders.end_unused([child.source for child in self._children.values()])
+            reap_orphans([*self._children, *self._preloaders.pids])
             if self._memory_bytes_max:
                 self._kill_oversized()
             self._exits.poll()  # for systems without pidfds
@@ -100,6 +109,7 @@ class ForkServer:
         self._poll.unregister(self._node_fd)
         self._poll.unregister(self._connection.fileno())
         self._connection.close()
+        self._preloaders.stop(0.0 if self._last_will else ORPHAN_GRACE_S)  # other nodes are waiting for the will
         self._await_exits(ORPHAN_GRACE_S)
         for pid in self._children:
             os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
@@ -169,6 +179,9 @@ class ForkServer:
         """
         try:
             spec = read_request(request, fds)
+            if PRELOAD in spec.source.options:
+                self._preloaders.ask(spec, request, fds)
+                return
             table = SlotTable(mmap.mmap(spec.slots_fd, TABLE_BYTES))
             start_reader, start_writer = os.pipe()
             try:
@@ -183,23 +196,43 @@ class ForkServer:
             return
         with contextlib.suppress(OSError):  # both parent and child do this, to avoid a race
             os.setpgid(pid, pid)
-        if pid == 0:  # the child, which never returns from `_run_child`
+        if pid == 0:  # the child, which never returns from `_run_worker`
             table.close()
             os.close(start_writer)
-            self._run_child(spec, start_reader)
+            self._close_own()
+            gc.unfreeze()
+            self._run_worker(spec, start_reader)
         try:
-            self._adopt(pid, spec.number, table)
+            self._adopt(pid, spec.number, spec.source, table)
             os.write(start_writer, b"\1")
         finally:
             os.close(start_reader)
             os.close(start_writer)
 
-    def _adopt(self, pid: int, number: int, table: SlotTable) -> None:
+    def _adopt_preloaded(self, fd: int) -> None:
+        """Start the worker that a preloader has forked, or report why there is none."""
+        for (kind, number, value), source, fds in self._preloaders.read(fd):
+            try:
+                if kind == "forked":
+                    slots_fd, start_writer = fds
+                    os.setpgid(value, value)  # fails unless the worker is alive, and has become this process's child
+                    self._adopt(value, number, source, SlotTable(mmap.mmap(slots_fd, TABLE_BYTES)))
+                    with contextlib.suppress(BrokenPipeError):  # its exit is reported as usual
+                        os.write(start_writer, b"\1")
+                else:
+                    send(self._connection, [kind, number, value])
+            except (OSError, ValueError) as error:
+                send(self._connection, ["failed", number, str(error)])
+            finally:
+                for each in fds:
+                    os.close(each)
+
+    def _adopt(self, pid: int, number: int, source: Source, table: SlotTable) -> None:
         """Start watching a new child, and send its pid and pidfd to the node."""
         if self._memory_bytes_max:
             prefer_as_oom_victim(pid)
         pidfd = self._exits.descriptor(pid)
-        self._children[pid] = Child(number=number, pidfd=pidfd, table=table)
+        self._children[pid] = Child(number=number, source=source, pidfd=pidfd, table=table)
         self._pids[pidfd] = pid
         self._poll.register(pidfd, select.POLLIN)
         send(self._connection, ["forked", number, pid], [pidfd])
@@ -217,31 +250,53 @@ class ForkServer:
         # Kill the subprocesses of its handlers. The worker is not reaped yet, so its pid cannot have been reused.
         with contextlib.suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
-        kill_orphans(pid, self._children)
+        kill_orphans(pid, [*self._children, *self._preloaders.pids])
         return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
 
-    def _run_child(self, spec: WorkerSpec, start_reader: int) -> NoReturn:
+    def _close_own(self) -> None:
+        """In a forked child, close the fork server's descriptors."""
+        self._connection.close()
+        os.close(self._node_fd)
+        self._exits.forget_all()
+        self._preloaders.forget_all()
+        for child in self._children.values():
+            child.close()
+
+    def _run_preloader(self, connection: socket.socket, spec: WorkerSpec, fds: Sequence[int]) -> NoReturn:
+        """In the forked child, run a preloader. It receives its first request again, with new descriptors."""
+
+        def run() -> int:
+            self._close_own()
+            for fd in fds:
+                os.close(fd)
+            return preloader.serve(connection, spec, self._run_worker)
+
+        _exit_after(run)
+
+    def _run_worker(self, spec: WorkerSpec, start_reader: int, *preloaded: object) -> NoReturn:
         """In the forked child, run the worker once a byte arrives on `start_reader`, and exit."""
-        code = 1
-        try:
-            self._connection.close()
-            os.close(self._node_fd)
-            self._exits.forget_all()
-            for child in self._children.values():
-                child.close()
-            gc.unfreeze()
-            mark_worker()
+
+        def run() -> int:
             is_reported = os.read(start_reader, 1)
             os.close(start_reader)
-            if is_reported:
-                code = self._run(spec)
-        except BaseException:
-            traceback.print_exc()
-        finally:
-            for stream in (sys.stdout, sys.stderr):
-                with contextlib.suppress(Exception):
-                    stream.flush()
-            os._exit(code)
+            return self._run(spec, *preloaded) if is_reported else 1
+
+        _exit_after(run)
+
+
+def _exit_after(run: Callable[[], int]) -> NoReturn:
+    """Run the code of a forked child, and exit with the status that it returns."""
+    code = 1
+    try:
+        mark_worker()
+        code = run()
+    except BaseException:
+        traceback.print_exc()
+    finally:
+        for stream in (sys.stdout, sys.stderr):
+            with contextlib.suppress(Exception):
+                stream.flush()
+        os._exit(code)
 
 
 def main(arguments: list[str]) -> int:

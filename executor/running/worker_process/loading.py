@@ -6,6 +6,7 @@ A source's `parts` are Python modules, jars, C libraries or HTTP services, depen
 from __future__ import annotations
 
 import importlib
+import os
 import sys
 import traceback
 from collections.abc import Mapping
@@ -16,7 +17,7 @@ from quorate.executor.handlers.check_option import load_check
 from quorate.executor.handlers.hooks import load_hooks
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
-from quorate.executor.handlers.source import PATH, Kind, Source
+from quorate.executor.handlers.source import PATH, VARIABLE, Kind, Source
 from quorate.executor.running.worker_process.stale_bytecode import discard_stale_bytecode
 
 
@@ -53,6 +54,7 @@ def _load_modules(source: Source) -> Mapping[str, RegisteredHandler]:
     error if the source lists modules and none of them declares a handler.
     """
     sys.path[:0] = [value for option, value in source.options if option == PATH]
+    os.environ.update(value.partition("=")[::2] for option, value in source.options if option == VARIABLE)
     discard_stale_bytecode()
     for module in source.parts:
         try:

@@ -1,4 +1,4 @@
-"""The entry point of a worker process. The node's fork server calls `main` after forking.
+"""The entry point of a worker process. The node's fork server, or a preloader, calls `main` after forking.
 
 The worker shares two sockets and some memory with the node:
 
@@ -24,14 +24,14 @@ import signal
 import socket
 import sys
 import traceback
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextvars import Context, copy_context
 from types import FrameType
-from typing import Any
+from typing import Any, NamedTuple
 
 from quorate.executor.errors import HandlerLoadError
 from quorate.executor.handlers.hooks import start_hooks, stop_hooks
-from quorate.executor.handlers.registry import qualified_name
+from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
 from quorate.executor.running.ipc.frames import PROTOCOL
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import WorkerSpec
@@ -59,23 +59,44 @@ from quorate.executor.values.task import Form
 LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
 
 
-def main(spec: WorkerSpec) -> int:
-    """Run the worker until the node stops it or is gone, and return the exit status."""
+class Preloaded(NamedTuple):
+    """What a preloader has set up for the workers that it forks."""
+
+    output: Output
+    handlers: Mapping[str, RegisteredHandler]
+
+
+def preload(spec: WorkerSpec) -> Preloaded:
+    """Load the handlers in a preloader. Raises `HandlerLoadError`."""
+    output = _prepare(spec)
+    handlers = load(spec.source)
+    close_connections()  # the workers must not share them
+    return Preloaded(output, handlers)
+
+
+def _prepare(spec: WorkerSpec) -> Output:
+    """Set up what must be in place before any of the application's code runs."""
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, _ignore_signal)
     faulthandler.enable()  # if C code crashes the process, the stacks go to the real stderr
     if not os.environ.get("PYTHONBREAKPOINT"):
         sys.breakpointhook = _refuse_breakpoint
+    # numpy and PyTorch would otherwise start a thread for every core in every worker, and those slow each other down.
+    os.environ.setdefault("OMP_NUM_THREADS", str(spec.cores))
+    output = Output(None if spec.log is None else TaskLines(spec.log))
+    output.install()
+    return output
+
+
+def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
+    """Run the worker until the node stops it or is gone, and return the exit status."""
+    output = _prepare(spec) if preloaded is None else preloaded.output
     data, control = socket.socket(fileno=spec.data_fd), socket.socket(fileno=spec.control_fd)
     for each in (data, control):
         each.set_inheritable(False)
         each.setblocking(True)
     table = SlotTable(mmap.mmap(spec.slots_fd, TABLE_BYTES))
     os.close(spec.slots_fd)
-    # numpy and PyTorch would otherwise start a thread for every core in every worker, and those slow each other down.
-    os.environ.setdefault("OMP_NUM_THREADS", str(spec.cores))
-    output = Output(None if spec.log is None else TaskLines(spec.log))
-    output.install()
     programs = TaskPrograms(output)
     programs.install()
     threads = TaskThreads(spec.source.parts)
@@ -84,7 +105,7 @@ def main(spec: WorkerSpec) -> int:
     side_thread = SideThread(control, failures.report, output, programs)
     saved_modules = None if spec.modules_fd is None else SavedModules(spec.modules_fd)
     try:
-        handlers = load(spec.source)
+        handlers = load(spec.source) if preloaded is None else preloaded.handlers
         task_log.install()
         services = WorkerServices(
             data_socket=data,
