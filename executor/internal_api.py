@@ -8,6 +8,8 @@ which type checkers read, and in `_NAMES`.
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from quorate.executor.checks.ask_check import ask as ask
+    from quorate.executor.checks.callback_check import as_check as as_check
     from quorate.executor.checks.sql_text import commits_itself as commits_itself
     from quorate.executor.checks.sql_text import is_sqlite as is_sqlite
     from quorate.executor.engine.check_outcome import check_outcome as check_outcome
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.annotated_parameters import encode_for as encode_for
     from quorate.executor.handlers.batch import ANY_PARAMETERS as ANY_PARAMETERS
     from quorate.executor.handlers.batch import size_after as size_after
+    from quorate.executor.handlers.check_option import load_check as load_check
     from quorate.executor.handlers.context import NOTE_CHARS_MAX as NOTE_CHARS_MAX
     from quorate.executor.handlers.declaration import NAME_CHARS_MAX as NAME_CHARS_MAX
     from quorate.executor.handlers.declaration import TimeLimit as TimeLimit
@@ -23,6 +26,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.declared_functions import declared_function as declared_function
     from quorate.executor.handlers.declared_functions import note_function as note_function
     from quorate.executor.handlers.entry_points import entry_points as entry_points
+    from quorate.executor.handlers.foreign import ForeignError as ForeignError
     from quorate.executor.handlers.guarantee import check_name as check_name
     from quorate.executor.handlers.hooks import CHECK_VARIABLE as CHECK_VARIABLE
     from quorate.executor.handlers.hooks import is_checking as is_checking
@@ -32,6 +36,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.limit import NODE as NODE
     from quorate.executor.handlers.limit import SIZE_MAX as SIZE_MAX
     from quorate.executor.handlers.limit import TENANT as TENANT
+    from quorate.executor.handlers.limit import WORKER_CONCURRENCY as WORKER_CONCURRENCY
     from quorate.executor.handlers.limit import is_limit_name as is_limit_name
     from quorate.executor.handlers.outer_decorators import RunnableHandlers as RunnableHandlers
     from quorate.executor.handlers.parameter_types import ParameterTypes as ParameterTypes
@@ -41,6 +46,9 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.registry import qualified_name as qualified_name
     from quorate.executor.handlers.registry import registered as registered
     from quorate.executor.handlers.registry import set_time_limit as set_time_limit
+    from quorate.executor.handlers.source import PRELOAD as PRELOAD
+    from quorate.executor.handlers.source import VARIABLE as VARIABLE
+    from quorate.executor.handlers.source import of_modules as of_modules
     from quorate.executor.retries import ATTEMPTS_MAX as ATTEMPTS_MAX
     from quorate.executor.retries import DEATHS as DEATHS
     from quorate.executor.retries import FREE_RULES as FREE_RULES
@@ -66,6 +74,9 @@ if TYPE_CHECKING:
     from quorate.executor.running.worker_process.call_here import run_in_loop as run_in_loop
     from quorate.executor.running.worker_process.calls import TRACEBACK_CHARS_MAX as TRACEBACK_CHARS_MAX
     from quorate.executor.running.worker_process.calls import HandlerCall as HandlerCall
+    from quorate.executor.running.worker_process.calls import TaskExpired as TaskExpired
+    from quorate.executor.running.worker_process.calls import TaskHandedBack as TaskHandedBack
+    from quorate.executor.running.worker_process.calls import TaskWithdrawn as TaskWithdrawn
     from quorate.executor.running.worker_process.calls import utf8_safe as utf8_safe
     from quorate.executor.running.worker_process.lazy_results import running_to_end as running_to_end
     from quorate.executor.running.worker_process.lazy_results import unfinished_work as unfinished_work
@@ -103,6 +114,11 @@ if TYPE_CHECKING:
     from quorate.executor.values.text.text_files import read_text_file as read_text_file
 
 _NAMES = {  # module -> the names that it provides
+    "handlers.check_option": ("load_check",),
+    "checks.callback_check": ("as_check",),
+    "checks.ask_check": ("ask",),
+    "handlers.source": ("PRELOAD", "VARIABLE", "of_modules"),
+    "handlers.foreign": ("ForeignError",),
     "checks.sql_text": ("commits_itself", "is_sqlite"),
     "engine.check_outcome": ("check_outcome",),
     "errors": ("ValueLost", "needs_linux"),
@@ -114,7 +130,7 @@ _NAMES = {  # module -> the names that it provides
     "handlers.entry_points": ("entry_points",),
     "handlers.guarantee": ("check_name",),
     "handlers.hooks": ("CHECK_VARIABLE", "is_checking", "on_modules_loaded"),
-    "handlers.limit": ("CLUSTER", "NAME_RULE", "NODE", "SIZE_MAX", "TENANT", "is_limit_name"),
+    "handlers.limit": ("WORKER_CONCURRENCY", "CLUSTER", "NAME_RULE", "NODE", "SIZE_MAX", "TENANT", "is_limit_name"),
     "handlers.outer_decorators": ("RunnableHandlers",),
     "handlers.parameter_types": ("ParameterTypes",),
     "handlers.parameters": ("misfit", "takes_by_name"),
@@ -139,7 +155,14 @@ _NAMES = {  # module -> the names that it provides
     "running.system.loopback": ("is_loopback",),
     "running.waiting": ("waiting_for_tasks",),
     "running.worker_process.call_here": ("call_here", "run_batch_here", "run_batch_in_loop", "run_here", "run_in_loop"),
-    "running.worker_process.calls": ("HandlerCall", "TRACEBACK_CHARS_MAX", "utf8_safe"),
+    "running.worker_process.calls": (
+        "TaskHandedBack",
+        "TaskExpired",
+        "TaskWithdrawn",
+        "HandlerCall",
+        "TRACEBACK_CHARS_MAX",
+        "utf8_safe",
+    ),
     "running.worker_process.lazy_results": ("running_to_end", "unfinished_work"),
     "scheduling.lanes.handler_queue": ("CALL_BYTES_MAX",),
     "values": ("traces",),

@@ -26,6 +26,8 @@ FIELD_DEFAULTS = {
     "result_ttl_s": RESULT_TTL_S,
     "kafka_config": None,
     "voters": 0,
+    "celery_app": "",
+    "celery_queues": [],
 }
 
 
@@ -55,6 +57,11 @@ def description_of(state: dict[str, Any]) -> dict[str, Any]:
         "broker_pid": state["broker_pid"],
         "nodes": [{field: node[field] for field in public_fields} for node in state["nodes"]],
     }
+
+
+def modules_of(state: dict[str, Any]) -> list[str]:
+    """Return the names of the modules that the nodes load."""
+    return [*state["handlers"], *filter(None, [state["celery_app"].partition(":")[0]])]
 
 
 def api_addresses(directory: Path) -> str:

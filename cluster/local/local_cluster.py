@@ -27,6 +27,7 @@ from quorate.cluster.local.cluster_file import (
     description_of,
     is_running,
     last_log_line,
+    modules_of,
     node_named,
     process_of,
     read_state,
@@ -45,6 +46,7 @@ from quorate.executor.internal_api import needs_linux
 
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
 SHARED_SETTINGS = ("workers", "prefix", "guarantee", "result_ttl_s", "voters")  # named alike in `cluster.json`
+CODE_SETTINGS = ("handlers", "celery_app", "celery_queues")
 READY_S = 60.0
 STOP_S = 15.0  # longer than the 10 s that a node allows for its own graceful shutdown
 POLL_S = 0.1
@@ -59,8 +61,8 @@ class LocalCluster:
     """A cluster of node processes and a Kafka broker on this machine, as started by `quorate up`.
 
     The processes keep running after your program exits, unless you call `down`. If `directory` already holds a cluster,
-    `up` resumes it with its original nodes, ports and settings. Only `handlers` and `kafka_config` can be changed
-    later.
+    `up` resumes it with its original nodes, ports and settings. Only `handlers`, the Celery options and
+    `kafka_config` can be changed later.
 
     The nodes run with automatic rollback of handler versions turned off. A `Client()` that a handler creates without an
     address connects to this cluster.
@@ -69,6 +71,8 @@ class LocalCluster:
         directory: Directory for the cluster's description, data and logs.
         nodes: Number of nodes, which are named `node1`, `node2` and so on.
         handlers: Modules that declare the handlers. A new cluster defaults to the demo handlers.
+        celery_app: A Celery application whose tasks the nodes run, as in `celery -A`.
+        celery_queues: The Celery queues that they consume. By default, all that the application declares.
         kafka: Bootstrap addresses of an existing Kafka cluster. None starts a `DevBroker`.
         kafka_config: File of Kafka client properties for an existing Kafka cluster.
         workers: Number of worker processes per node.
@@ -92,6 +96,8 @@ class LocalCluster:
         nodes: int = 3,
         handlers: Sequence[str] = (),
         *,
+        celery_app: str = "",
+        celery_queues: Sequence[str] = (),
         kafka: str | None = None,
         kafka_config: Path | None = None,
         workers: int = 1,
@@ -110,6 +116,8 @@ class LocalCluster:
         self._requested: dict[str, Any] = {
             "nodes": nodes,
             "handlers": list(handlers),
+            "celery_app": celery_app,
+            "celery_queues": list(celery_queues),
             "kafka": kafka,
             "kafka_config": None if kafka_config is None else str(kafka_config.resolve()),
             "workers": workers,
@@ -348,8 +356,8 @@ class LocalCluster:
             "kafka_config": self._requested["kafka_config"],  # only the path; the nodes read the contents
             "own_broker": self._requested["kafka"] is None,
             "broker_pid": None,
-            "handlers": self._requested["handlers"] or list(HANDLERS),
-            **{name: self._requested[name] for name in SHARED_SETTINGS},
+            **{name: self._requested[name] for name in (*CODE_SETTINGS, *SHARED_SETTINGS)},
+            **({} if modules_of(self._requested) else {"handlers": list(HANDLERS)}),
             "cwd": str(Path.cwd()),  # where handler modules are looked for, as `python -m` does
             "nodes": [
                 {
@@ -374,15 +382,15 @@ class LocalCluster:
 
         Modules of the same name in another working directory, such as a second checkout, count as other handlers.
         """
-        requested = self._requested["handlers"]
-        has_moved = state["cwd"] != str(Path.cwd()) and has_modules(Path.cwd(), requested)
-        if requested and (requested != state["handlers"] or has_moved):
+        requested = {name: self._requested[name] for name in CODE_SETTINGS}
+        has_moved = state["cwd"] != str(Path.cwd()) and has_modules(Path.cwd(), modules_of(requested))
+        if modules_of(requested) and (state | requested != state or has_moved):
             if any(map(is_running, state["nodes"])):
                 raise LocalClusterError(
-                    f"the cluster in {self.directory} is already running with the handlers {','.join(state['handlers'])} "
+                    f"the cluster in {self.directory} is already running with the handlers {','.join(modules_of(state))} "
                     f"from {state['cwd']}: to change them, stop it first with `quorate down --dir {self.directory}`"
                 )
-            state["handlers"], state["cwd"] = requested, str(Path.cwd())
+            state.update(requested, cwd=str(Path.cwd()))
             self._save(state)
         return state
 

@@ -29,6 +29,10 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         "--guarantee": state["guarantee"],
         "--result-ttl-s": str(state["result_ttl_s"]),
     }
+    if state["celery_app"]:
+        options["--celery-app"] = state["celery_app"]
+    if state["celery_queues"]:
+        options["--celery-queues"] = ",".join(state["celery_queues"])
     if node["web"] is not None:
         options["--probes"] = node["web"].removeprefix("http://")
     if state["kafka_config"] is not None:

@@ -162,7 +162,6 @@ class LocalParts:
             outwait_previous_session=outwaits_lease,
         )
         self.executor = Executor(
-            settings.handlers,
             sources=sources_of(settings),
             workers=settings.workers,
             on_outcomes=self._ended,

@@ -58,7 +58,6 @@ def _handler_problems(settings: NodeSettings) -> Iterator[str]:
     """Load the handlers in a temporary executor with one worker, and yield each error."""
     try:
         executor = Executor(
-            settings.handlers,
             sources=sources_of(settings),
             workers=1,
             guarantee=Guarantee(settings.guarantee),

@@ -24,6 +24,7 @@ from quorate.executor import Guarantee
 from quorate.executor.internal_api import LogForm, UnreadableFile, read_text_file
 
 RESULT_TTL_S = 86_400.0  # a result that is not fetched within a day is rarely fetched at all
+QUEUES_NEED_APP = "--celery-queues needs --celery-app: name the application, as in `celery -A`"
 YEAR_S = 366 * 86_400.0
 
 
@@ -50,6 +51,15 @@ class NodeSettings:
     kafka_properties: Mapping[str, str] = field(default_factory=dict, repr=False)  # from the environment and [kafka]
     handlers: tuple[str, ...] = option(
         (), "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
+    )
+    preload: bool = option(
+        False,
+        "Import the handler modules once, and fork the worker processes from that process. For slow imports that "
+        "start no threads and open no connections.",
+    )
+    celery_app: str = option("", "Celery application whose tasks to run, as in `celery -A`. Implies --preload.")
+    celery_queues: tuple[str, ...] = option(
+        (), "Comma-separated Celery queues to consume. Default: all queues that the application declares."
     )
     java: tuple[str, ...] = option((), "Comma-separated JAR files with Java handlers.")
     java_options: tuple[str, ...] = option(
@@ -257,7 +267,7 @@ class NodeSettings:
 
     def _contradictions(self) -> Sequence[tuple[object, str]]:
         """Return pairs of a condition, which is truthy if the settings are invalid, and its error message."""
-        sources = (self.handlers, self.java, self.native, self.entry_points, self.plugins, self.http)
+        sources = (self.handlers, self.celery_app, self.java, self.native, self.entry_points, self.plugins, self.http)
         missing_files = [
             (f"--{option}", file)
             for option, files in (("java", self.java), ("native", self.native))
@@ -288,9 +298,10 @@ class NodeSettings:
             (self.insecure and self.tls_dir is not None, "--insecure and --tls-dir were both given: use one"),
             (
                 not any(sources) and not self.workers_listen,
-                "no handlers: name modules with --handlers, or give --entry-points, --plugins, --java, --native, --http "
-                "or --workers-listen",
+                "no handlers: name modules with --handlers, or give --celery-app, --entry-points, --plugins, --java, "
+                "--native, --http or --workers-listen",
             ),
+            (self.celery_queues and not self.celery_app, QUEUES_NEED_APP),
             (
                 self.plugin_key is not None and self.plugins is None,
                 "--plugin-key needs --plugins: give the plugin directory",

@@ -16,6 +16,7 @@ from quorate.cluster.values.definition import option
 
 UNIQUE_VALUE = "unique:"  # prefix of submitted values in the ledger, which then cannot collide with internal ones
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
+CELERY_MESSAGE = "celery_message"  # the keyword argument that holds a Celery message; operators do not see it
 COST_MAX = 10**12
 UNIQUE_FOR_MIN_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
 

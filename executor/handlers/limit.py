@@ -12,6 +12,8 @@ LIMITS_MAX = 8  # for one handler
 SIZE_MAX = 10**12
 PERIODS_S = {"second": 1, "minute": 60, "hour": 3600, "day": 86_400}
 CLUSTER, NODE, TENANT = SCOPES = "cluster", "node", "tenant"
+# The name of a concurrency limit on each node. A remote worker applies it to its own slots instead.
+WORKER_CONCURRENCY = "worker_concurrency"
 NAME_RULE = "1 to 100 letters, digits, dots, hyphens or underscores"
 _NAME = re.compile(r"[A-Za-z0-9._-]{1,100}")
 

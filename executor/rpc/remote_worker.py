@@ -26,6 +26,7 @@ import grpc
 from quorate.executor.engine.executor import Executor
 from quorate.executor.engine.owner_commands import cleanup_s
 from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadError
+from quorate.executor.handlers.source import Source
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc import workers_pb2_grpc
 from quorate.executor.rpc.node_choice import first_to_respond
@@ -49,6 +50,7 @@ KILL_AFTER_S = 5.0  # for a task that ignores its interrupt
 # How long after its node's last message a worker with tasks tries only that node. Moving to another one stops the tasks.
 STAY_S = 8.0
 SLOTS_MIN = 4
+START_S = 300.0  # for importing the handlers, as on a node
 # Statuses with which the node rejects a worker permanently, so that reconnecting would not help.
 REFUSALS = {
     grpc.StatusCode.INVALID_ARGUMENT,
@@ -75,6 +77,7 @@ class RemoteWorker:
         node: The `host:port` of the node's `--workers-listen`. With several comma-separated addresses, the worker serves
             the first node that responds, and moves to another if that node is lost.
         modules: Names of Python modules that declare handlers.
+        sources: Further sources of handlers.
         name: Display name of the worker. Defaults to the host name and process ID.
         slots: Maximum number of concurrent tasks. Defaults to twice the number of cores, but at least 4.
         access: TLS certificates or a token for authentication.
@@ -95,6 +98,7 @@ class RemoteWorker:
         node: str,
         modules: Sequence[str],
         *,
+        sources: Sequence[Source] = (),
         name: str | None = None,
         slots: int | None = None,
         access: Access | None = None,
@@ -116,6 +120,7 @@ class RemoteWorker:
         slots = slots or max(SLOTS_MIN, 2 * gauges.cores())
         self._executor = Executor(
             modules,
+            sources=sources,
             workers=slots,
             on_outcomes=self._on_outcomes,
             on_progress=self._on_progress,
@@ -141,7 +146,7 @@ class RemoteWorker:
             HandlerLoadError: The modules cannot be loaded, or they declare a batch handler.
             ExecutorError: The worker has already been started or stopped.
         """
-        self._executor.start()
+        self._executor.start(START_S)
         if batched := sorted(name for name, each in self._executor.handlers.items() if each.batch is not None):
             self._executor.stop(0.0)
             raise HandlerLoadError(

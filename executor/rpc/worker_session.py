@@ -16,9 +16,10 @@ worker finishes its tasks and disconnects.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from quorate.executor.handlers.declaration import Handler
+from quorate.executor.handlers.limit import WORKER_CONCURRENCY
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc.unacknowledged import UnacknowledgedResults
 from quorate.executor.running.remote_workers.wire import PROTOCOL, end_message, handler_terms
@@ -104,11 +105,15 @@ class WorkerSession:
         self._acknowledged_s = self._next_beat_s = now
         self._last_beat_number = 0
         self._is_leaving_sent = self._has_welcome = self._is_draining = False
+        declared = [(each, [one for one in each.limits if one.name == WORKER_CONCURRENCY]) for each in handlers]
         hello = pb.WorkerHello(
             protocol=PROTOCOL,
             name=self._name,
-            slots=self._slots,
-            handlers=map(handler_terms, handlers),
+            slots=min([self._slots, *(one.size for _, own in declared for one in own)]),
+            handlers=[
+                handler_terms(replace(each, limits=tuple(one for one in each.limits if one not in own)))
+                for each, own in declared
+            ],
             session=self._results.session,
             numbers=self._results.numbers(),
         )

@@ -15,8 +15,9 @@ from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.stop_flag import StopFlag
+from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
 from quorate.cluster.values.definition import about, help_of, option
-from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.settings import QUEUES_NEED_APP, NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
 
@@ -34,11 +35,10 @@ class WorkerSettings:
             "moves to another node if its own is lost."
         )
     )
-    handlers: str = field(
-        metadata=about(
-            "Comma-separated Python modules that declare handlers. They must be installed or in the working directory."
-        )
-    )
+    handlers: tuple[str, ...] = option((), help_of(NodeSettings, "handlers"))
+    preload: bool = option(False, help_of(NodeSettings, "preload"))
+    celery_app: str = option("", help_of(NodeSettings, "celery_app"))
+    celery_queues: tuple[str, ...] = option((), help_of(NodeSettings, "celery_queues"))
     slots: int | None = option(None, "Maximum number of concurrent tasks. Default: two per CPU core.")
     name: str | None = option(None, "Name of this worker in logs and commands. Default: host name and process ID.")
     token_file: Path | None = option(
@@ -74,13 +74,18 @@ def worker(
 
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, stop.set)
-    modules = [part.strip() for part in settings.handlers.split(",") if part.strip()]
+    if settings.celery_queues and not settings.celery_app:
+        raise error_exit(QUEUES_NEED_APP, EXIT_REFUSED)
+    celery = CeleryOptions(settings.celery_app, settings.celery_queues, settings.name or "")
+    if not (sources := module_sources(settings.handlers, celery, preload=settings.preload)):
+        raise error_exit("no handlers: name modules with --handlers, or give --celery-app", EXIT_REFUSED)
     try:
         token = read_token(settings.token_file)
         access = Access(ca=settings.ca, certificate=settings.certificate, key=settings.key, token=token)
         remote_worker = RemoteWorker(
             settings.node,
-            modules,
+            (),
+            sources=sources,
             name=settings.name,
             slots=settings.slots,
             access=access,

@@ -13,7 +13,7 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn
 
 from quorate.cluster.cli.outcome import local_time
-from quorate.cluster.values.task import TaskDescription
+from quorate.cluster.values.task import CELERY_MESSAGE, TaskDescription
 from quorate.cluster.values.views import DeadView, DoubtView, ExplainView, RunView, UnfinishedView
 from quorate.executor import PayloadError, decode_arguments
 
@@ -56,4 +56,4 @@ def decoded_arguments(encoded: bytes | None) -> Any:
         args, kwargs = decode_arguments(encoded)
     except PayloadError as unreadable:
         return f"unreadable: {unreadable}"
-    return {"args": list(args), "kwargs": kwargs}
+    return {"args": list(args), "kwargs": {name: value for name, value in kwargs.items() if name != CELERY_MESSAGE}}

@@ -13,15 +13,17 @@ from quorate.cluster.cli.local.reloading import reload_everywhere, require_live,
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.cluster_file import is_running, read_state
+from quorate.cluster.local.cluster_file import is_running, modules_of, read_state
 from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from quorate.cluster.local.source_watch import SourceWatch
 from quorate.cluster.node.monitoring.health import ledger_loss
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
-from quorate.cluster.values.errors import QuorateError, Unavailable
+from quorate.cluster.values.definition import help_of
+from quorate.cluster.values.errors import QuorateError, SettingsError, Unavailable
 from quorate.cluster.values.log.topics import tasks_topic
+from quorate.cluster.values.settings import QUEUES_NEED_APP, NodeSettings
 from quorate.executor import Guarantee
 
 KAFKA_TIMEOUT_S = 8.0
@@ -42,6 +44,12 @@ def up(
             "handlers in a new cluster.",
             show_default=False,
         ),
+    ] = "",
+    celery_app: Annotated[
+        str, typer.Option(envvar="QUORATE_CELERY_APP", help=help_of(NodeSettings, "celery_app"))
+    ] = "",
+    celery_queues: Annotated[
+        str, typer.Option(envvar="QUORATE_CELERY_QUEUES", help=help_of(NodeSettings, "celery_queues"))
     ] = "",
     kafka: Annotated[
         str | None, typer.Option(help="HOST:PORT of an existing Kafka broker. Default: start a local broker.")
@@ -78,6 +86,8 @@ def up(
     """
     with reporting_errors():
         modules = tuple(part.strip() for part in handlers.split(",") if part.strip())
+        if celery_queues and not celery_app:
+            raise SettingsError(QUEUES_NEED_APP)
         if kafka or kafka_config:  # report invalid properties once here, instead of in every node
             from quorate.cluster.kafka.access.access_check import connect
 
@@ -89,6 +99,8 @@ def up(
             directory,
             nodes=nodes,
             handlers=modules,
+            celery_app=celery_app,
+            celery_queues=[part.strip() for part in celery_queues.split(",") if part.strip()],
             kafka=kafka,
             kafka_config=kafka_config,
             workers=workers,
@@ -149,7 +161,7 @@ def _describe(description: dict[str, Any], directory: Path) -> None:
 def _reload_on_save(client: Client, directory: Path) -> None:
     """Reload after every change, until Ctrl-C or until the cluster stops. Progress goes to stderr."""
     state = read_state(directory)
-    watch = SourceWatch(Path(state["cwd"]), state["handlers"], ignored=directory)
+    watch = SourceWatch(Path(state["cwd"]), modules_of(state), ignored=directory)
     echo(f"watching the Python files in {', '.join(map(str, watch.roots))}", err=True)
     with suppress(KeyboardInterrupt):
         _reload(client)  # files may have changed since the nodes imported them

@@ -13,7 +13,7 @@ from typing import Any
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.task import TASK_OPTIONS, NewTask
+from quorate.cluster.values.task import CELERY_MESSAGE, TASK_OPTIONS, NewTask
 from quorate.cluster.values.task_ids import parse_key
 from quorate.cluster.values.timing import read_moment
 from quorate.executor import PayloadError, decode_arguments
@@ -50,6 +50,7 @@ def call_text(arguments: bytes) -> str:
         args, kwargs = decode_arguments(arguments)
     except PayloadError as error:
         return f"(unreadable: {error})"
+    kwargs.pop(CELERY_MESSAGE, None)
     text = partial(json.dumps, default=str, ensure_ascii=False)
     return ", ".join([*map(text, args), *(f"{name}={text(value)}" for name, value in kwargs.items())])
 

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 
+from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import HandlersView, SourceView
@@ -32,8 +33,10 @@ from quorate.executor.internal_api import PluginDirectory, entry_points
 
 
 def sources_of(settings: NodeSettings) -> list[Source]:
-    """Return the configured sources other than modules and plugins. Raises `HandlerLoadError`."""
+    """Return the configured sources other than plugins. Raises `HandlerLoadError`."""
+    celery = CeleryOptions(settings.celery_app, settings.celery_queues, settings.name)
     return [
+        *module_sources(settings.handlers, celery, preload=settings.preload),
         *entry_points(settings.entry_points),
         *([of_jars(settings.java, settings.java_options)] if settings.java else []),
         *([of_libraries(settings.native)] if settings.native else []),

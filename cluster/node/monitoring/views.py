@@ -107,6 +107,7 @@ class NodeViews:
             peer=settings.listen,
             api=settings.api,
             pid=os.getpid(),
+            uptime_s=int(time.monotonic() - self._started_at),
             version=metadata.version("quorate"),
             ready=not why_not_ready,
             why_not_ready=why_not_ready,

@@ -75,12 +75,20 @@ class UnknownHandler(InvalidCall):
     """No handler has this name."""
 
 
-class LeaseNotHeld(InvalidCall):
+class TaskHandedBack(InvalidCall):
+    """The task did not start, and is queued again without using an attempt."""
+
+
+class LeaseNotHeld(TaskHandedBack):
     """The task did not start, because the node's lease has ended."""
 
 
 class TaskExpired(InvalidCall):
     """The task did not start, because it had expired."""
+
+
+class TaskWithdrawn(InvalidCall):
+    """A library's handler did not run the task, because the application had withdrawn it. It counts as cancelled."""
 
 
 class UnfinishedWork(InvalidCall):
@@ -293,10 +301,12 @@ def describe_failure(
     `why` is the interrupt with which the worker stopped the task, if any.
     """
     match error:
-        case LeaseNotHeld():  # the task is handed back without having started
+        case TaskHandedBack():
             return Status.RETURNED, str(error), None, None
         case TaskExpired():
             return Status.EXPIRED, str(error), None, None
+        case TaskWithdrawn():
+            return Status.CANCELLED, str(error), None, None
         case UnknownHandler():  # another node, or a newer worker, may know it
             return Status.UNKNOWN_HANDLER, _error_text(str(error)), None, None
         case InvalidCall():

@@ -31,7 +31,7 @@ LAYERS = (
     ("cluster/server/", "cluster/client/"),
     ("cluster/web/",),
     ("cluster/testing/", "cluster/outbox/"),
-    ("cluster/celery/",),
+    ("cluster/celery/", "cluster/celery_apps/"),
     ("cluster/django_tasks/",),
     ("cluster/local/",),
     ("cluster/chaos/",),

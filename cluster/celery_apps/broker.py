@@ -1,0 +1,61 @@
+"""The cluster that a `quorate://` URL names, and its clients, which all connections of a process share."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import lru_cache
+from typing import Any, Self
+
+from quorate.cluster.client.client import Client
+from quorate.cluster.client.handles import TIMEOUT_S
+from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
+from quorate.cluster.values.errors import SettingsError
+
+SCHEME = "quorate://"
+QUERY_S = 4.0  # Celery's default for broker_connection_timeout
+# Only the Redis transport has these options, and there 0 is the highest priority.
+REDIS_PRIORITY_OPTIONS = frozenset({"priority_steps", "queue_order_strategy"})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Broker:
+    """The addresses of a cluster, or "" for the default ones, and the values of `broker_transport_options`."""
+
+    addresses: str
+    token: str = field(repr=False)
+    ca: str
+    certificate: str
+    timeout_s: float
+    is_zero_highest: bool
+
+    @classmethod
+    def of(cls, url: str, options: Mapping[str, Any]) -> Self:
+        """Read a connection's settings, and ignore the options of other transports. Raises `SettingsError`."""
+        addresses = url.removeprefix(SCHEME).partition("/")[0]
+        if "@" in addresses:
+            raise SettingsError("the broker URL must not contain credentials: set QUORATE_TOKEN instead")
+        own_node = LocalNodeAccess.read(os.environ)
+        return cls(
+            addresses="" if own_node and own_node.api in addresses.split(",") else addresses,
+            token=options.get("token", ""),
+            ca=str(options.get("ca", "")),
+            certificate=str(options.get("certificate", "")),
+            timeout_s=options.get("timeout_s", TIMEOUT_S),
+            is_zero_highest=options.get("zero_is_highest", not REDIS_PRIORITY_OPTIONS.isdisjoint(options)),
+        )
+
+    @property
+    def client(self) -> Client:
+        """The client for submits and changes."""
+        return _client(self, self.addresses, self.timeout_s)
+
+    def query_client(self, addresses: str = "") -> Client:
+        """Return a client that gives up soon, for health checks. `addresses` may name other nodes of the cluster."""
+        return _client(self, addresses or self.addresses, QUERY_S)
+
+
+@lru_cache(maxsize=32)
+def _client(broker: Broker, addresses: str, timeout_s: float) -> Client:
+    return Client(addresses, timeout_s=timeout_s, token=broker.token, ca=broker.ca, certificate=broker.certificate)

@@ -1,0 +1,142 @@
+"""Celery's remote control, purges and queue lengths, in terms of the cluster's API. It runs in the caller's process.
+
+A *revocation* is an idempotency key, which each worker looks up before it runs a message. It therefore survives any
+restart, and also stops a message that is published later, such as the next step of a chain.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+from kombu.matcher import match
+
+from quorate.cluster.celery_apps.broker import Broker
+from quorate.cluster.celery_apps.inspection import INSPECTIONS, Inspection, message_of
+from quorate.cluster.celery_apps.messages import (
+    ENDED,
+    REVOCATION,
+    handler_of,
+    id_revocation,
+    revocations_of,
+    split_handler,
+    stamp_revocations,
+)
+from quorate.cluster.client.client import Client
+from quorate.cluster.client.submitting.new_tasks import new_task
+from quorate.cluster.client.submitting.submit_errors import accepted
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.task import NewTask, TaskState
+from quorate.executor import decode_arguments
+
+REVOKED_S = 10_800.0  # as in Celery, but a revocation also lasts until the message that had the ID has ended
+ALTERNATIVES = {
+    "rate_limit": "use `quorate limit set rate:TASK@QUEUE`",
+    "time_limit": "set the limit on the task or on the call",
+    "cancel_consumer": "use `quorate pause handler:TASK@QUEUE`",
+    "add_consumer": "start a node or a worker with --celery-queues",
+    "pool_restart": "use `quorate handlers reload`",
+    "shutdown": "use `quorate drain`, or send the node SIGTERM",
+    **dict.fromkeys(("pool_grow", "pool_shrink", "autoscale"), "use `quorate limit set`; pools adapt by themselves"),
+    **dict.fromkeys(("enable_events", "disable_events", "heartbeat"), "use `quorate top` or the web UI"),
+    "revoked": "use `quorate status ID`",
+}
+ANY_ALTERNATIVE = "use `quorate nodes` to inspect workers, and `quorate handlers reload` to refresh their state"
+
+
+def answer(broker: Broker, command: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Carry out a broadcast, and return the reply of each worker that it is addressed to. Raises `Refused`."""
+    name, arguments = command["method"], command.get("arguments") or {}
+    if name not in (*CHANGES, *INSPECTIONS):
+        alternative = ALTERNATIVES.get(name, ANY_ALTERNATIVE)
+        raise Refused(f"the control command {name!r} is not supported by a quorate:// broker: {alternative}")
+    done = CHANGES[name](broker, **arguments) if name in CHANGES else None
+    if not command.get("reply_to"):
+        return []
+    inspection = Inspection(broker, arguments)
+    workers = [worker for worker in inspection.workers if _is_addressed(worker, command)]
+    return [{worker: {"ok": done} if done else INSPECTIONS[name](inspection, worker)} for worker in workers]
+
+
+def _is_addressed(worker: str, command: Mapping[str, Any]) -> bool:
+    if destination := command.get("destination"):
+        return worker in destination
+    return not (command.get("pattern") and command.get("matcher")) or match(
+        worker, command["pattern"], command["matcher"]
+    )
+
+
+def revoke(broker: Broker, task_id: Any, terminate: bool = False, **_: Any) -> str:
+    """Revoke one Celery ID or a list of them."""
+    client, ids = broker.client, list(task_id) if isinstance(task_id, list | tuple | set) else [task_id]
+    keys = {id_revocation(each): client.find_alias(str(each)) for each in ids}
+    _record(client, keys, terminate)
+    statuses = client.statuses(list(filter(None, keys.values())))
+    if delayed := [one.key for one in statuses if one.state in (TaskState.DELAYED, TaskState.RETRYING)]:
+        with suppress(Refused):  # without the role `operate`, the workers discard them when they are due
+            client.run_now(delayed)
+    return f"tasks {ids} flagged as revoked"
+
+
+def revoke_stamped(broker: Broker, headers: Mapping[str, Any], terminate: bool = False, **_: Any) -> str:
+    """Revoke the messages that have any of these stamps."""
+    _record(broker.client, dict.fromkeys(stamp_revocations(headers), 0), terminate)
+    return f"headers {headers} flagged as revoked" + ("" if terminate else ", but not terminated")
+
+
+CHANGES: Mapping[str, Callable[..., str]] = {"revoke": revoke, "revoke_by_stamped_headers": revoke_stamped}
+
+
+def _record(client: Client, keys: Mapping[str, int], terminate: bool) -> None:
+    """Store revocations, each with the key of the task that it must outlast, or 0."""
+    _submit(
+        client,
+        (
+            new_task(REVOCATION, (), unique=revocation, unique_for_s=REVOKED_S, **_after(key, "finished"))
+            for revocation, key in keys.items()
+        ),
+    )
+    if terminate:
+        _terminate(client, keys)
+
+
+def _terminate(client: Client, revocations: Collection[str]) -> None:
+    """Kill the running tasks that are revoked. Another task tells Celery, because the worker may not survive."""
+    for page in client.unfinished("running", with_arguments=True):
+        for task in page.tasks:
+            if not (queue := split_handler(task.handler)[1]):
+                continue
+            arguments = task.arguments or client.explain(task.key).arguments  # a list omits large ones
+            if arguments and (message := message_of(arguments)) and set(revocations_of(message)) & set(revocations):
+                call = [task.key, *decode_arguments(arguments), ""]
+                _submit(client, [new_task(handler_of(ENDED, queue), call, **_after(task.key, "failed"))])
+                client.cancel([task.key], kill=True)
+
+
+def _after(key: int, run_if: str) -> dict[str, Any]:
+    return {"after": key, "run_if": run_if} if key else {}
+
+
+def _submit(client: Client, tasks: Iterable[NewTask]) -> None:
+    accepted(client.submit_tasks([replace(task, awaits_handler=True) for task in tasks]))
+
+
+def queue_length(client: Client, queue: str) -> int:
+    """Count the messages that are due and not running."""
+    return sum(each.waiting for each in client.queues().queues if _is_message_in(queue, each.handler))
+
+
+def purge(client: Client, queue: str) -> int:
+    """Cancel the messages that are due and not running, and return their number. One that starts meanwhile finishes."""
+    count = 0
+    for page in client.unfinished("waiting", limit=500):
+        keys: Sequence[int] = [task.key for task in page.tasks if _is_message_in(queue, task.handler)]
+        count += sum(map(bool, client.cancel(keys))) if keys else 0
+    return count
+
+
+def _is_message_in(queue: str, handler: str) -> bool:
+    task, its_queue = split_handler(handler)
+    return its_queue == queue and task != ENDED

@@ -1,0 +1,104 @@
+"""Converts between Celery's messages and tasks.
+
+The handler is named `TASK@QUEUE`, and the task's alias is its Celery ID. Its arguments are Celery's descriptions of the
+call's `args` and `kwargs`, for operators, and the message itself under the keyword `CELERY_MESSAGE`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from datetime import datetime
+from typing import Any
+
+from kombu.utils import json
+
+from quorate.cluster.client.submitting.new_tasks import call_task
+from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.task import CELERY_MESSAGE, NewTask
+from quorate.executor import PAYLOAD_BYTES_MAX
+
+Message = dict[str, Any]  # as Kombu's virtual transports have it, with "body", "headers" and "properties"
+Packed = list[Any]  # a message's JSON text without its body, and the body
+
+OPTIONS = "quorate"  # the option of a Celery task, or of one call, that holds Quorate's own options
+ENDED = "celery.ended"  # on each queue, the handler that tells Celery of a task that has ended without its knowledge
+REVOCATION = "celery.revocation"  # the handler of the tasks whose idempotency keys record revocations
+
+MESSAGE_BYTES_MAX = PAYLOAD_BYTES_MAX - 20_000  # leaves room for the descriptions, and for the error in `ENDED`
+DESCRIPTION_CHARACTERS_MAX = 1024
+INHERITED_OPTIONS = frozenset({"tenant", "order_key", "cost", "kind", "priority", "guarantee"})  # by a retry
+CALL_OPTIONS = INHERITED_OPTIONS | {"unique", "unique_for_s", "when_due"}
+
+
+def handler_of(task: str, queue: str) -> str:
+    return f"{task}@{queue}"
+
+
+def split_handler(handler: str) -> tuple[str, str]:
+    """Return the task and the queue. The queue is empty for a handler that is not Celery's."""
+    task, _, queue = handler.partition("@")
+    return task, queue
+
+
+def pack(message: Message) -> Packed:
+    """Return a message as an argument. Raises `Refused` if it is too large."""
+    body = message["body"].encode() if isinstance(message["body"], str) else bytes(message["body"])
+    text = json.dumps({name: value for name, value in message.items() if name != "body"})
+    if (size := len(text) + len(body)) > MESSAGE_BYTES_MAX:
+        raise Refused(
+            f"the message of task {message['headers']['task']} has {size:,} bytes, but the limit is "
+            f"{MESSAGE_BYTES_MAX:,}: store large data elsewhere and pass a reference to it, or set task_compression"
+        )
+    return [text, body]
+
+
+def unpack(packed: Packed) -> Message:
+    """Return the message. Its body stays encoded."""
+    text, body = packed
+    return {**json.loads(text), "body": body}
+
+
+def task_of(queue: str, message: Message, priority: str = "normal") -> NewTask:
+    """Return the task that delivers a message to a queue. Raises `Refused`."""
+    headers, properties = message["headers"], message["properties"]
+    options = properties.get(OPTIONS) or {}
+    if not isinstance(options, Mapping) or not options.keys() <= CALL_OPTIONS:
+        raise Refused(f"{OPTIONS}={options!r:.200}: expected a dict with any of {', '.join(sorted(CALL_OPTIONS))}")
+    task = call_task(
+        handler_of(headers["task"], queue),
+        tuple(str(headers.get(name, ""))[:DESCRIPTION_CHARACTERS_MAX] for name in ("argsrepr", "kwargsrepr")),
+        {CELERY_MESSAGE: pack(message)},
+        at=datetime.fromisoformat(headers["eta"]).astimezone() if headers.get("eta") else None,
+        alias=str(headers["id"]),
+        **{"priority": priority, **options},
+    )
+    return replace(task, awaits_handler=True)
+
+
+def priority_of(number: int, default: int | None, *, is_zero_highest: bool) -> str:
+    """Return the priority for one of Celery's numbers, so that `task_default_priority` is "normal".
+
+    Without that setting, Kombu sends 0 for a call that has no priority, and the numbers are split in the middle.
+    """
+    if number == default or (default is None and number < 5):
+        return "normal"
+    return "high" if (number < (default or 0)) == is_zero_highest else "low"
+
+
+def id_revocation(task_id: object) -> str:
+    """Return the idempotency key that exists while a Celery ID is revoked."""
+    return f"celery-revoked:{task_id}"
+
+
+def stamp_revocations(stamps: Mapping[str, Any]) -> Iterator[str]:
+    """Yield the same for each value of these stamped headers."""
+    for header, values in stamps.items():
+        for value in values if isinstance(values, list | tuple) else [values]:
+            yield f"celery-revoked-stamp:{header}={value}"
+
+
+def revocations_of(message: Message) -> list[str]:
+    """Return the idempotency keys that would revoke this message."""
+    headers = message["headers"]
+    return [id_revocation(headers["id"]), *stamp_revocations(headers.get("stamps") or {})]

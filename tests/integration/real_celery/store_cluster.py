@@ -1,0 +1,103 @@
+"""Three nodes that run `store.py`, with Redis as its result backend. The last one consumes the queue `gpu`."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from quorate import Client
+from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.cluster.local.node_command import QUORATE
+from tests.shared_broker import new_prefix
+from tests.waiting import until
+
+APP = "tests.integration.real_celery.store"
+ROOT = Path(__file__).parents[3]
+TOKEN = "a-token-for-the-remote-worker"
+
+
+@dataclass
+class StoreCluster:
+    folder: Path
+    local: LocalCluster
+    client: Client
+    environment: dict[str, str]
+    workers_address: str
+    web: str
+
+    def notes(self, event, task_id=None):
+        lines = (self.folder / "notes").read_text().splitlines(keepends=True)
+        notes = [json.loads(line) for line in lines if line.endswith("\n")]
+        return [one for one in notes if one["event"] == event and task_id in (None, one["id"])]
+
+    def noted(self, event, task_id=None):
+        return until(lambda: self.notes(event, task_id), f"{event} is noted")
+
+    def release(self, name):
+        (self.folder / name).write_text(name)
+
+    def cli(self, *words):
+        command = [*QUORATE, *words, "--dir", str(self.local.directory)]
+        return subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
+
+    @contextmanager
+    def remote_worker(self, queue, **variables):
+        command = [*QUORATE, "worker", "--node", self.workers_address, "--name", "remote"]
+        command += ["--celery-app", APP, "--celery-queues", queue]
+        with subprocess.Popen(
+            command, env=os.environ | self.environment | {"STORE_NODE": "remote"} | variables
+        ) as worker:
+            try:
+                yield worker
+            finally:
+                worker.terminate()
+
+
+@contextmanager
+def running(folder: Path, kafka: str, app) -> Iterator[StoreCluster]:
+    if shutil.which("redis-server") is None:
+        pytest.skip("redis-server is not installed")
+    redis_port, workers_port = free_ports(2)
+    (folder / "notes").touch()
+    shared = {
+        "STORE_NOTES": str(folder / "notes"),
+        "STORE_BACKEND": f"redis://127.0.0.1:{redis_port}",
+        "QUORATE_WORKERS_TOKEN": TOKEN,
+        "PYTHONPATH": str(ROOT),
+    }
+    own = {
+        "node1": {"QUORATE_CELERY_QUEUES": "celery", "QUORATE_WORKERS_LISTEN": f"127.0.0.1:{workers_port}"},
+        "node2": {"QUORATE_CELERY_QUEUES": "celery"},
+        "node3": {"QUORATE_CELERY_QUEUES": "gpu", "STORE_CONCURRENCY": "2"},
+    }
+    local = LocalCluster(
+        folder / "cluster",
+        celery_app=APP,
+        kafka=kafka,
+        prefix=new_prefix(),
+        web=True,
+        environment=lambda name: shared | own[name] | {"STORE_NODE": name, "CELERY_BROKER_URL": "quorate://"},
+    )
+    with ExitStack() as stack:
+        command = ["redis-server", "--port", str(redis_port), "--bind", "127.0.0.1", "--save", ""]
+        stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
+        nodes = local.plan()["nodes"]
+        stack.callback(local.down)
+        local.up()
+        addresses = ",".join(node["api"] for node in nodes)
+        app.conf.update(broker_url=f"quorate://{addresses}", result_backend=shared["STORE_BACKEND"])
+        # A result that is collected later would otherwise unsubscribe, and wait for Redis to come back.
+        stack.callback(setattr, app.backend.result_consumer, "_pubsub", None)
+        stack.callback(app.backend.result_consumer.stop)
+        environment = shared | {"CELERY_BROKER_URL": app.conf.broker_url}
+        client = stack.enter_context(Client(addresses))
+        yield StoreCluster(folder, local, client, environment, f"127.0.0.1:{workers_port}", nodes[0]["web"])
