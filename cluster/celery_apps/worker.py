@@ -106,7 +106,7 @@ def _fork_lifecycle(worker: Any, broker: Broker) -> None:
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR2])
     if pid := os.fork():
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
-        atexit.register(lambda: (os.kill(pid, signal.SIGUSR2), os.waitpid(pid, 0)))
+        atexit.register(_end_lifecycle, pid)
         return
     try:
         parent = os.getppid()
@@ -121,6 +121,11 @@ def _fork_lifecycle(worker: Any, broker: Broker) -> None:
         sys.stderr.flush()
     finally:
         os._exit(0)
+
+
+def _end_lifecycle(pid: int) -> None:
+    os.kill(pid, signal.SIGUSR2)
+    os.waitpid(pid, 0)
 
 
 def _is_reachable(broker: Broker) -> bool:

@@ -10,7 +10,7 @@ its PARTITION:OFFSET instead, which the API calls its `place`. Every command acc
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 from inspect import signature
 from typing import Annotated
@@ -82,12 +82,12 @@ def _filter(
     """Validate the command's arguments and build the filter. Raises `Refused`."""
     if outcome not in ("", *FINAL_FAILURES):
         raise Refused(f"--outcome is {outcome[:20]!r}: give {' or '.join(FINAL_FAILURES)}")
-    names = names or []
-    if len(names) > NAMES_MAX:
-        raise Refused(f"too many keys ({len(names)}): give at most {NAMES_MAX}, or use a filter")
+    parsed: Sequence[int | str] = names or ()
+    if len(parsed) > NAMES_MAX:
+        raise Refused(f"too many keys ({len(parsed)}): give at most {NAMES_MAX}, or use a filter")
     return DeadFilter(
-        keys=tuple(one for one in names if isinstance(one, int)),
-        places=tuple(one for one in names if isinstance(one, str)),
+        keys=tuple(one for one in parsed if isinstance(one, int)),
+        places=tuple(one for one in parsed if isinstance(one, str)),
         handler=handler,
         since_ms=past_ms("--since", since),
         error=error,
