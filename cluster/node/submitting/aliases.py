@@ -19,7 +19,7 @@ from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.packed.packed_map import SHARDS, PackedMap
 
 OPCODE = 84
-KEPT_MS = 3_600_000  # from the time when the task is due; each alias takes about 70 bytes on every node
+KEPT_MS = 3_600_000  # from the time when the task is due
 DEAD_KEPT_MS = 30 * 86_400_000
 ROWS_MAX = 40  # per command, which may have 50,000 bytes
 

@@ -451,6 +451,19 @@ def test_a_task_is_found_by_its_idempotency_key(client: Client) -> None:
     assert client.find_unique("short") == 0
 
 
+def test_an_alias_names_its_latest_task_and_the_retry_of_a_dead_one(client: Client) -> None:
+    named = client.options(alias="invoice-7")
+    first, dead = named.submit("contract_nothing"), named.submit("contract_fails")
+    client.wait([first.key, dead.key], WITHIN_S)
+    assert (dead.is_new, client.find_alias("invoice-7"), client.find_alias("other")) == (True, dead.key, 0)
+    assert client.explain(dead.key).description.options == {"alias": "invoice-7"}
+    (retried,) = [one for page in client.settle_dead("retry", DeadFilter(keys=(dead.key,))) for one in page.tasks]
+    assert client.find_alias("invoice-7") == retried.new_key
+    client.wait([retried.new_key], WITHIN_S)
+    with pytest.raises(Refused, match="the alias has 256 characters"):
+        client.options(alias="x" * 256).submit("contract_nothing")
+
+
 def test_a_datetime_keeps_its_time_zone_as_an_argument_and_as_a_result(client: Client) -> None:
     summer = datetime(2026, 7, 1, 9, tzinfo=ZoneInfo("Europe/Berlin"))
     later = client.submit("contract_half_a_year_later", summer).result(WITHIN_S)

@@ -1,0 +1,45 @@
+"""How the transport for the real Celery reads its settings and priorities."""
+
+from __future__ import annotations
+
+import kombu
+import pytest
+
+from quorate import SettingsError
+from quorate.cluster.celery_apps.broker import Broker
+from quorate.cluster.celery_apps.messages import priority_of
+
+pytestmark = pytest.mark.unit
+
+
+@pytest.mark.parametrize(
+    ("default", "options", "priorities"),
+    [
+        (None, {}, "nnnnnhhhhh"),
+        (3, {"visibility_timeout": 5}, "lllnhhhhhh"),
+        (None, {"priority_steps": [0, 5]}, "nnnnnlllll"),
+        (5, {"zero_is_highest": True}, "hhhhhnllll"),
+        (5, {"queue_order_strategy": "priority", "zero_is_highest": False}, "lllllnhhhh"),
+    ],
+)
+def test_the_default_priority_is_normal_and_no_order_is_reversed(default, options, priorities):
+    is_zero_highest = Broker.of("quorate://", options).is_zero_highest
+    assert (
+        "".join(priority_of(number, default, is_zero_highest=is_zero_highest)[0] for number in range(10)) == priorities
+    )
+
+
+@pytest.mark.parametrize(
+    ("url", "addresses"),
+    [("quorate://", ""), ("quorate://a:1,b:2", "a:1,b:2"), ("quorate://a:1//", "a:1"), ("quorate://own:1,b:2", "")],
+)
+def test_kombu_knows_the_scheme_and_a_worker_prefers_its_own_node(url, addresses, monkeypatch):
+    monkeypatch.setenv("QUORATE_OWN_API", "own:1")
+    assert kombu.Connection(url).transport.broker.addresses == addresses
+
+
+def test_credentials_in_the_url_are_refused_and_never_shown():
+    connection = kombu.Connection("quorate://ann:secret@a:1")
+    with pytest.raises(SettingsError, match="set QUORATE_TOKEN") as raised:
+        connection.connect()
+    assert "secret" not in f"{raised.value} {connection.as_uri()} {connection!r}"
