@@ -7,8 +7,8 @@ The alias is a set of entries in `sys.modules`: `celery` for `quorate.celery`, `
 - The environment has QUORATE_CELERY_ALIAS=1. The file `quorate.pth`, which Python executes at startup, then adds an
   import hook. On the first `import celery`, the hook imports `quorate.celery` and calls `find_spec` below.
 
-`quorate.celery` is a plain module without a `__path__`, so Python never searches the disk for its submodules. Importing
-a submodule that Quorate lacks therefore raises `ModuleNotFoundError`, even if the real Celery is installed.
+`quorate.celery` has an empty `__path__`, so Python never searches the disk for its submodules. Importing a submodule
+that Quorate lacks therefore raises `ModuleNotFoundError`, even if the real Celery is installed.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ from quorate.cluster.celery.beat.time_zone import zone_of
 from quorate.cluster.celery.connection import SCHEME, Connection
 from quorate.cluster.celery.control import Control
 from quorate.cluster.celery.current import applications, find_app, make_current
-from quorate.cluster.celery.differences import warn_once
+from quorate.cluster.celery.differences import unsupported, warn_once
 from quorate.cluster.celery.loading import discovery, django_site
 from quorate.cluster.celery.loading.declaration import declare, initialize, task_class, task_name
 from quorate.cluster.celery.publishing.serialization import StoredCall, dump_call
@@ -402,6 +402,13 @@ class Celery:
         raise Refused("an application cannot start a worker; run `quorate node --handlers MODULE` instead")
 
     worker_main = start
+
+    if not TYPE_CHECKING:  # type checkers would accept every attribute
+
+        def __getattr__(self, name: str) -> Any:
+            if any(name in vars(base) for base in type(self).__mro__):
+                return object.__getattribute__(self, name)  # a property has raised `AttributeError` itself
+            raise AttributeError(unsupported(f"app.{name}"))
 
     def __enter__(self) -> Celery:
         return self

@@ -10,10 +10,11 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from quorate.cluster.celery.alias import warn_of_foreign_tasks
-from quorate.cluster.values.errors import SettingsError
+from quorate.cluster.celery.differences import unsupported
+from quorate.cluster.values.errors import Refused, SettingsError
 
 if TYPE_CHECKING:
     from quorate.cluster.client.client import Client
@@ -29,6 +30,10 @@ class Connection:
         self._addresses = ""
         self._client: Client | None = None
         self._lock = threading.Lock()
+
+    def __call__(self, *args: object, **kwargs: object) -> NoReturn:
+        """Raise `Refused`. In Celery, `app.connection` is a method that connects to the broker."""
+        raise Refused(unsupported("app.connection()"))
 
     def addresses(self) -> str:
         """Return the addresses in the current broker setting, or "" if it has none. Raises `SettingsError`."""

@@ -1,4 +1,4 @@
-"""Warns, once per process, about each Celery feature that Quorate ignores or handles differently."""
+"""Reports the Celery features that Quorate lacks, ignores or handles differently. Each warning appears once."""
 
 from __future__ import annotations
 
@@ -6,11 +6,17 @@ import sys
 import warnings
 
 PACKAGE_PREFIX = "quorate."
+USE_CELERY = "switch to the real Celery library (see docs/use/celery-imitation.md)"
 _warned: set[str] = set()
 
 
 class CeleryDifference(UserWarning):
     """Warns that Quorate ignores a Celery feature or handles it differently. The message names the alternative."""
+
+
+def unsupported(feature: str) -> str:
+    """Return the error message for a feature that only the real Celery has."""
+    return f"{feature} is not supported by quorate.celery, which imitates Celery; {USE_CELERY}"
 
 
 def warn_once(message: str) -> None:

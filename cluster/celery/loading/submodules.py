@@ -1,16 +1,20 @@
-"""Arranges this package's objects under the module names that Celery uses, such as `celery.utils.log`."""
+"""Arranges this package's objects under the module names that Celery uses, such as `celery.utils.log`.
+
+Importing or reading any other name in those modules raises an error that points to the real library.
+"""
 
 from __future__ import annotations
 
 import sys
 from contextlib import nullcontext
 from datetime import UTC, datetime, tzinfo
-from functools import cached_property
+from functools import cached_property, partial
 from types import ModuleType, SimpleNamespace
 from typing import Any, NoReturn
 
 from quorate.cluster.celery import app, control, current, exceptions, result_sets, results, shared, states, task
 from quorate.cluster.celery.beat import schedules
+from quorate.cluster.celery.differences import unsupported
 from quorate.cluster.celery.running import logs, request
 from quorate.cluster.celery.signaling import dispatch, signals
 from quorate.cluster.celery.workflows import signatures
@@ -34,7 +38,7 @@ def refuse_command() -> NoReturn:
     sys.exit(
         "the celery command is not available, because `import celery` resolves to Quorate (QUORATE_CELERY_ALIAS=1): "
         "use `quorate node` for `celery worker`, and `quorate status`, `quorate nodes` or `quorate tasks` for "
-        "`celery inspect`; see docs/use/celery.md"
+        "`celery inspect`; see docs/use/celery-imitation.md"
     )
 
 
@@ -64,11 +68,38 @@ SUBMODULES: dict[str, tuple[ModuleType | None, dict[str, Any]]] = {
 }
 
 
+class _MissingNames:
+    """An import finder that explains a failed import from one of the imitation's modules."""
+
+    def __init__(self) -> None:
+        self._celery_names: dict[str, str] = {}  # by the name of our module
+
+    def watch(self, module: ModuleType, celery_name: str) -> None:
+        if self._celery_names.setdefault(module.__name__, celery_name) == celery_name:
+            # Python asks the finders only about the names in a package, and an empty path keeps it off the disk.
+            vars(module).update(__path__=[], __getattr__=partial(self._refuse_attribute, module, celery_name))
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> None:
+        parent, _, last = name.rpartition(".")
+        if celery_name := self._celery_names.get(getattr(sys.modules.get(parent), "__name__", "")):
+            # `from ... import` would replace the message if the error had the name of our module.
+            raise ModuleNotFoundError(unsupported(f"{celery_name}.{last}"), name=f"{celery_name}.{last}")
+
+    @staticmethod
+    def _refuse_attribute(module: ModuleType, celery_name: str, name: str) -> NoReturn:
+        reason = unsupported(f"{celery_name}.{name}")
+        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}: {reason}")
+
+
 def add_submodules(package: str) -> None:
     """Make the submodules importable below the module named `package`."""
+    missing = _MissingNames()
+    missing.watch(sys.modules[package], "celery")
+    sys.meta_path.append(missing)
     for name, (source, extra_names) in SUBMODULES.items():
         parent, _, last = f"{package}.{name}".rpartition(".")
         module = source or ModuleType(f"{package}.{name}")
         vars(module).update(extra_names)
+        missing.watch(module, f"celery.{name}")
         sys.modules[f"{package}.{name}"] = module
         setattr(sys.modules[parent], last, module)

@@ -26,7 +26,8 @@ workflow = chord([of_a_library.s()], chain(of_a_library.s(), of_a_library.s()))
 assert "library" in Celery("shop").tasks
 try:
     import celery.worker
-except ModuleNotFoundError:
+except ModuleNotFoundError as error:
+    assert error.name == "celery.worker" and "not supported" in str(error)
     print([name for name, module in sys.modules.items() if "site-packages/celery/" in repr(module)])
 """
 
