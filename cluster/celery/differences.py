@@ -19,6 +19,13 @@ def unsupported(feature: str) -> str:
     return f"{feature} is not supported by quorate.celery, which imitates Celery; {USE_CELERY}"
 
 
+def unused_serializer(option: str, value: object) -> str:
+    """Return the warning for a serializer other than JSON."""
+    return (
+        f"{option}={value!r} is not used: arguments and results are sent as plain data; to send objects, {USE_CELERY}"
+    )
+
+
 def warn_once(message: str) -> None:
     if message not in _warned:
         _warned.add(message)

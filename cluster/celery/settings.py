@@ -16,6 +16,8 @@ from contextvars import ContextVar
 from copy import deepcopy
 from typing import Any
 
+from quorate.cluster.celery.differences import USE_CELERY, unused_serializer
+
 Source = Callable[[], Mapping[str, Any]]
 
 DEFAULTS: dict[str, Any] = {
@@ -95,7 +97,10 @@ IGNORED = {  # each ignored setting, with the advice that its warning gives
     "task_annotations": "set the options on the tasks themselves",
     "task_queues": _ROUTING_ADVICE,
     "task_routes": _ROUTING_ADVICE,
-    "worker_concurrency": "a node adjusts its concurrency automatically; `quorate node --workers N` limits its processes",
+    "worker_concurrency": (
+        "a node adjusts its concurrency automatically; cap one task on each node with "
+        f"`quorate limit set handler:TASK N`, or {USE_CELERY}"
+    ),
     "worker_max_memory_per_child": "use `quorate node --worker-memory-mb`, or worker_max_tasks_per_child",
 }
 
@@ -194,6 +199,9 @@ class Settings:
             # `result_backend = "quorate://..."` asks for what Quorate does anyway, so it needs no warning.
             if (value := self.known(name)) and not str(value).startswith("quorate://"):
                 self._warn(f"the setting {name} is ignored: {IGNORED[name]}")
+        for name in sorted(names & {"result_serializer", "task_serializer"}):
+            if (value := self.known(name)) not in (None, "json"):
+                self._warn(unused_serializer(name, value))
         self._changed(names)
 
     def get(self, name: str, default: Any = None) -> Any:

@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, NamedTuple
 
+from quorate.cluster.celery.differences import unused_serializer
 from quorate.cluster.celery.loading.task_options import QUEUE_WARNING, priority_name
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.celery.publishing.task_ids import key_of
@@ -99,6 +100,8 @@ def unused_options(name: str, celery_options: Mapping[str, Any]) -> list[str]:
             raise Refused(f"task {name}: {option}= is not supported here; {REFUSED[option]}")
         if option == "queue" and value:
             warnings.append(QUEUE_WARNING)
+        elif option == "serializer" and value not in (None, "json"):
+            warnings.append(unused_serializer(option, value))
         elif option in IGNORED and value:
             warnings.append(f"{option}= is ignored on a single call; {IGNORED[option]}")
     return warnings

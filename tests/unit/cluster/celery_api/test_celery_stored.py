@@ -106,7 +106,8 @@ def test_a_reserved_keyword_is_refused(client: MemoryClient) -> None:
 
 
 def test_keys_are_kept_if_the_serializer_is_not_json(client: MemoryClient) -> None:
-    assert shows.apply_async(({1: "a"},), serializer="pickle").get() == "[{1: 'a'}, 0, {}]"
+    with pytest.warns(CeleryDifference, match="serializer='msgpack' is not used"):
+        assert shows.apply_async(({1: "a"},), serializer="msgpack").get() == "[{1: 'a'}, 0, {}]"
 
 
 def test_headers_are_limited(client: MemoryClient) -> None:

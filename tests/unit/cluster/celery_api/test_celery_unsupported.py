@@ -6,7 +6,9 @@ import pytest
 
 import quorate.celery
 from quorate import Refused
-from quorate.celery import Celery
+from quorate.celery import Celery, CeleryDifference
+from quorate.cluster.celery.settings import Settings
+from quorate.testing import MemoryClient
 
 pytestmark = pytest.mark.unit
 
@@ -35,3 +37,23 @@ def test_an_unsupported_name_points_to_the_real_library(statement: str, error: t
 def test_an_error_in_a_supported_attribute_is_not_reported_as_unsupported() -> None:
     with pytest.raises(AttributeError, match="Missing"):
         Celery("missing", task_cls="json:Missing", set_as_current=False).Task  # noqa: B018
+
+
+@pytest.mark.parametrize(
+    ("setting", "value", "advice"),
+    [
+        ("task_serializer", "signed-pickle", "plain data"),
+        ("result_serializer", "signed-pickle", "plain data"),
+        ("worker_concurrency", 1, "`quorate limit set handler:TASK N`"),
+    ],
+)
+def test_an_ignored_setting_names_an_alternative_that_works(setting: str, value: object, advice: str) -> None:
+    warned: list[str] = []
+    Settings(lambda names: None, warned.append).update({"task_serializer": "json", setting: value})
+    (warning,) = warned
+    assert [part in warning for part in (setting, advice, "real Celery", "--workers")] == [True, True, True, False]
+
+
+def test_the_serializer_of_a_task_produces_a_warning(quorate_client: MemoryClient) -> None:
+    with pytest.warns(CeleryDifference, match="serializer='yaml' is not used"):
+        app.task(name="unsupported.yaml", serializer="yaml")(lambda: None).delay()
