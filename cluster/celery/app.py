@@ -375,7 +375,7 @@ class Celery:
         if task is not None and not is_batchable(task):
             warn_once(f"schedule {entry.name!r}: the cluster submits scheduled tasks without calling your apply_async")
         is_json = uses_json(self, entry.options.get("serializer") or (task and task.serializer))
-        args, kwargs = dump_call(StoredCall(list(entry.args), dict(entry.kwargs)), is_json=is_json)
+        args, kwargs = dump_call(StoredCall(list(entry.args), dict(entry.kwargs)), is_json=is_json, task=entry.task)
         return schedule_of(replace(entry, args=args, kwargs=kwargs), prefix, str(self.timezone))
 
     @property

@@ -284,7 +284,8 @@ class Task:
             # The next attempt computes `request.retries` by adding the stored `retries` to the number of attempts
             # before it. Store the difference that makes this sum one more than the current `request.retries`.
             next_call = retry.call._replace(retries=request.retries + 1 - request.context.attempt)
-            stored = dump_call(next_call, is_json=has_new_arguments and uses_json(self.app, self.serializer))
+            is_json = has_new_arguments and uses_json(self.app, self.serializer)
+            stored = dump_call(next_call, is_json=is_json, task=self.name if has_new_arguments else "")
             retry.next_arguments = call_task(self.name, *stored).arguments
             request.retry_calls.append(RetryCall(retry, is_additional=has_new_arguments and not throw))
         if throw:

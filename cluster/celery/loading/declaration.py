@@ -95,4 +95,6 @@ def _handler_function(task: Task, find: Callable[[], Task]) -> Callable[..., Any
     # `handler` lets a function replace a registered one only if both have the same module and qualified name.
     function.__module__ = "quorate.celery"
     function.__qualname__ = task.name
+    # To encode or decode a model, the executor would evaluate these annotations in the module named above.
+    function.__annotations__ |= {"args": Any, "kwargs": Any}
     return function

@@ -11,10 +11,13 @@ import json
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import is_dataclass
 from datetime import datetime, time
 from typing import Any, NamedTuple
 
 from quorate.cluster.celery import states
+from quorate.cluster.celery.current import find_task
+from quorate.cluster.celery.differences import USE_CELERY, warn_once
 from quorate.cluster.values.errors import Refused
 from quorate.executor.internal_api import DEPTH_MAX, nearest_value
 
@@ -65,6 +68,7 @@ class _Encoder:
         self._is_json, self._is_result = is_json, is_result
         self.has_tags = False
         self.lookalikes: list[dict[object, Any]] = []  # the converted dictionaries that would be read as tags
+        self.model: type | None = None  # a dataclass or pydantic model among the values, which is stored as a dict
 
     def encode(self, value: Any, depth: int = 0) -> Any:
         """Convert `value`. Anything unknown is returned unchanged, for the payload encoder to accept or refuse."""
@@ -89,6 +93,8 @@ class _Encoder:
             return self.encode(value.__json__(), depth + 1)
         if self._is_result and (plain := nearest_value(value)) is not value:
             return self.encode(plain, depth + 1)
+        if is_dataclass(type(value)) or hasattr(type(value), "__pydantic_validator__"):
+            self.model = type(value)
         return value
 
     def escape_lookalikes(self) -> None:
@@ -129,11 +135,16 @@ def _decoded_tag(value: dict[Any, Any]) -> object:
     return None
 
 
-def dump_call(call: StoredCall, *, is_json: bool) -> tuple[tuple[Any, ...], dict[str, Any]]:
-    """Return the arguments to store for `call`. `is_json` converts dictionary keys to strings. Raises `Refused`."""
+def dump_call(call: StoredCall, *, is_json: bool, task: str = "") -> tuple[tuple[Any, ...], dict[str, Any]]:
+    """Return the arguments to store for `call`. `is_json` converts dictionary keys to strings. Raises `Refused`.
+
+    Give the name of the `task` if the arguments come from the application, so that a model among them is reported.
+    """
     encoder = _Encoder(is_json=is_json)
     args = tuple(encoder.encode(call.args))
     kwargs = {name: encoder.encode(value) for name, value in call.kwargs.items()}
+    if task and encoder.model:
+        _report_model(task, encoder.model, is_json=is_json)
     reserved: dict[str, object] = {INPUT: encoder.encode(call.input), STARMAP: call.is_starmap}
     reserved |= {RETRIES: call.retries, REDELIVERED: call.is_redelivered, TAGGED: encoder.has_tags}
     if taken := reserved.keys() & kwargs.keys():
@@ -143,6 +154,18 @@ def dump_call(call: StoredCall, *, is_json: bool) -> tuple[tuple[Any, ...], dict
         # Version 0.3 cannot unescape. A list for this number makes its workers fail the task instead of running it.
         reserved[RETRIES] = [call.retries]
     return args, kwargs | {name: value for name, value in reserved.items() if value}
+
+
+def _report_model(name: str, model: type, *, is_json: bool) -> None:
+    """Refuse a model that Celery's serializer would deliver as an instance. Otherwise warn that it becomes a dict."""
+    task = find_task(name)
+    if getattr(task, "pydantic", False):
+        return  # the task rebuilds its models
+    problem = f"a {model.__name__} argument reaches task {name} as a dict; pass plain data, or {USE_CELERY}"
+    if is_json or task is None:
+        warn_once(problem)
+    else:
+        raise Refused(problem)
 
 
 def load_call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> StoredCall:

@@ -66,7 +66,8 @@ def new_task(
         warn_once(warning)
     step = options.get(STEP) or StepOptions()
     call = StoredCall(list(args), dict(kwargs), options.get("retries") or 0, False, step.input, step.is_starmap)
-    task = call_task(name, *dump_call(call, is_json=uses_json(app, options.get("serializer"))), **translated.options)
+    stored = dump_call(call, is_json=uses_json(app, options.get("serializer")), task=name)
+    task = call_task(name, *stored, **translated.options)
     return replace(task, metadata=translated.metadata.encode(name))
 
 

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+from typing import Any
+
+import pydantic
 import pytest
 
 import quorate.celery
@@ -57,3 +61,47 @@ def test_an_ignored_setting_names_an_alternative_that_works(setting: str, value:
 def test_the_serializer_of_a_task_produces_a_warning(quorate_client: MemoryClient) -> None:
     with pytest.warns(CeleryDifference, match="serializer='yaml' is not used"):
         app.task(name="unsupported.yaml", serializer="yaml")(lambda: None).delay()
+
+
+@dataclass
+class Scan:
+    path: str
+
+
+class Page(pydantic.BaseModel):
+    number: int
+
+
+@pytest.mark.filterwarnings("ignore:serializer='pickle' is not used")
+@pytest.mark.parametrize("model", [Scan("a.pdf"), Page(number=1)])
+def test_a_model_that_celery_would_pickle_is_refused(quorate_client: MemoryClient, model: object) -> None:
+    @app.task(bind=True, serializer="pickle")
+    def pickled(self: Any, value: object = None) -> None:
+        self.retry(args=[model])
+
+    scheduling = Celery("pickled", set_as_current=False)
+    scheduling.add_periodic_task(5, pickled.s(model).set(serializer="pickle"))
+    for start in (pickled.s(model).delay, pickled.s(value={"in": [model]}).delay, scheduling.sync_schedules):
+        with pytest.raises(Refused, match=f"{type(model).__name__} .* as a dict.* real Celery"):
+            start()
+    retried = pickled.delay()
+    quorate_client.run_all()
+    assert "as a dict" in str(retried.result)
+
+
+def test_with_json_a_model_arrives_as_a_dict_with_a_warning(quorate_client: MemoryClient) -> None:
+    with pytest.warns(CeleryDifference, match="Scan .* as a dict"):
+        result = app.task(name="unsupported.json")(lambda scan: scan["path"]).delay(Scan("a.pdf"))
+    quorate_client.run_all()
+    assert result.get() == "a.pdf"
+
+
+@pytest.mark.filterwarnings("ignore:serializer='pickle' is not used")
+def test_a_pydantic_task_accepts_a_model_with_any_serializer(quorate_client: MemoryClient) -> None:
+    @app.task(pydantic=True, serializer="pickle")
+    def numbered(page: Page) -> int:
+        return page.number
+
+    result = numbered.delay(Page(number=7))
+    quorate_client.run_all()
+    assert result.get() == 7
