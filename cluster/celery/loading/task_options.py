@@ -22,6 +22,11 @@ from quorate.cluster.values.errors import Refused
 from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
 from quorate.executor.internal_api import ATTEMPTS_MAX, TimeLimit
 
+try:  # Celery's exception is defined by billiard, and applications import it from either
+    from billiard.exceptions import SoftTimeLimitExceeded as _SoftLimitBase  # type: ignore[import-untyped]
+except ImportError:
+    _SoftLimitBase = Exception
+
 CLEANUP_S = 5.0  # from the time limit's exception until the process is killed
 RETRY_DELAY_MAX_S = 600.0  # the longest delay before a retry after a time limit
 RATE_UNITS_S = {"s": 1, "m": 60, "h": 3600}
@@ -47,8 +52,10 @@ class TaskOptions(Protocol):
     time_limit: float | None
 
 
-class SoftTimeLimitExceeded(TimeLimitExceeded, Exception):
+class SoftTimeLimitExceeded(TimeLimitExceeded, _SoftLimitBase):  # type: ignore[misc]
     """Raised in a task at its `soft_time_limit`. As in Celery, `except Exception` catches it."""
+
+    __str__ = Exception.__str__  # billiard's would wrap the message in the class name
 
 
 class HandlerOptions(NamedTuple):
@@ -118,9 +125,7 @@ def _retry_policy(task: TaskOptions, *, has_soft_limit: bool, retries_on_worker_
     limit = task.max_retries if own_limit is None else own_limit
     attempts = ATTEMPTS_MAX if limit is None else min(int(limit) + 1, ATTEMPTS_MAX)
     # In Celery, a soft time limit raises an ordinary `Exception`, which `autoretry_for` can cover.
-    if has_soft_limit and any(
-        issubclass(TimeLimitExceeded, error_type) or error_type is Exception for error_type in task.autoretry_for
-    ):
+    if has_soft_limit and issubclass(SoftTimeLimitExceeded, tuple(task.autoretry_for)):
         base_s = min(float(task.default_retry_delay), RETRY_DELAY_MAX_S)
         on[TaskTimedOut] = Retry(max_attempts=attempts, base_s=base_s, cap_s=RETRY_DELAY_MAX_S)
     if retries_on_worker_loss:

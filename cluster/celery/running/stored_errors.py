@@ -17,6 +17,7 @@ from contextlib import suppress
 from typing import Any
 
 from quorate.cluster.celery import exceptions
+from quorate.cluster.celery.loading.task_options import SoftTimeLimitExceeded
 from quorate.cluster.celery.publishing.serialization import StoredResult, dump_result, load_result
 from quorate.cluster.celery.states import SUCCESS
 from quorate.cluster.values.errors import TaskDead
@@ -29,7 +30,7 @@ _EXPIRED_RETRY = re.compile(r"attempt \d+ expired")  # how a node's error for an
 _NOT_RUN = re.compile(r"the task was not run, because task (\d+) had to succeed first")  # also a node's error
 
 
-class TimeLimitExceeded(TaskTimedOut, exceptions.TimeLimitExceeded):
+class TimeLimitExceeded(TaskTimedOut, SoftTimeLimitExceeded):
     """Raised by `get()` for a task that exceeded its time limit.
 
     Both `except SoftTimeLimitExceeded` and `except Exception` catch it.

@@ -1,5 +1,6 @@
 import threading
 
+import billiard.exceptions
 import pytest
 
 from quorate.celery import Celery, SoftTimeLimitExceeded
@@ -29,3 +30,19 @@ def test_only_the_soft_time_limit_is_an_ordinary_exception(option: str, is_excep
     assert isinstance(error, SoftTimeLimitExceeded)
     assert isinstance(error, Exception) is is_exception
     assert str(error).endswith(f"ran longer than its {option} of 0.05")
+
+
+def test_the_soft_time_limit_is_also_the_exception_of_billiard() -> None:
+    app = Celery("limits")
+
+    @app.task(soft_time_limit=0.05, autoretry_for=(billiard.exceptions.SoftTimeLimitExceeded,))
+    def cleans_up() -> str | None:
+        try:
+            threading.Event().wait()
+        except billiard.exceptions.SoftTimeLimitExceeded:
+            return "cleaned up"
+
+    assert cleans_up.apply().result == "cleaned up"
+    assert [rule.max_attempts for rule in handler_options(cleans_up, app.conf.known).keywords["retry"].on.values()] == [
+        4
+    ]
