@@ -9,11 +9,23 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from quorate.cluster.celery.differences import unsupported
 from quorate.cluster.celery.exceptions import Replaced, Retry
 from quorate.executor import Context
 
 # Attributes of Celery's request that have no counterpart in Quorate.
-ALWAYS_NONE = ("callbacks", "chain", "chord", "errbacks", "group", "origin", "reply_to", "timelimit")
+ALWAYS_NONE = (
+    "callbacks",
+    "chain",
+    "chord",
+    "errbacks",
+    "group",
+    "group_index",
+    "origin",
+    "reply_to",
+    "shadow",
+    "timelimit",
+)
 
 
 class RetryCall(NamedTuple):
@@ -51,6 +63,7 @@ class Request:
     context: Context | None = None
     delivery_info: Mapping[str, Any] = field(default_factory=dict)
     headers: Mapping[str, Any] = field(default_factory=dict)
+    properties: dict[str, Any] = field(default_factory=dict)  # of a broker's message, so always empty
     outer_request: Request | None = None  # the request of the task that called this one in the same thread
     # Whether the task's function has been entered. After that, calling the task again is a nested call, not this run.
     has_entered_run: bool = False
@@ -76,7 +89,7 @@ class Request:
     def __getattr__(self, name: str) -> Any:
         headers = vars(self).get("headers", {})
         if name not in headers and name not in ALWAYS_NONE:
-            raise AttributeError(f"the request has no attribute {name!r}")
+            raise AttributeError(f"the request has no attribute or header {name!r}: {unsupported(f'request.{name}')}")
         return headers.get(name)
 
     def get(self, name: str, default: Any = None) -> Any:

@@ -105,3 +105,10 @@ def test_a_pydantic_task_accepts_a_model_with_any_serializer(quorate_client: Mem
     result = numbered.delay(Page(number=7))
     quorate_client.run_all()
     assert result.get() == 7
+
+
+def test_the_request_has_properties_and_explains_a_missing_attribute() -> None:
+    request = app.task(name="unsupported.request")(lambda: None).request
+    assert (request.properties, request.shadow, request.group_index) == ({}, None, None)
+    with pytest.raises(AttributeError, match=r"request\.stamps is not supported"):
+        request.stamps  # noqa: B018
