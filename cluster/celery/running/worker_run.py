@@ -42,6 +42,8 @@ class WorkerRun:
         call, metadata = load_call(args, kwargs), CallMetadata.decode(context.metadata)
         self._is_expired, self._is_starmap = metadata.is_expired, call.is_starmap
         self._input = None if call.input is None else inputs.Input(*call.input)
+        if self._input and self._input.is_result and (call.args or call.kwargs):
+            self._input = None  # a replaced task has no arguments, unless an operator has given it new ones
         self._after = context.after
         # Celery's retry count is the number of earlier attempts plus `call.retries`, an offset that can be negative.
         retries = max(0, context.attempt - 1 + call.retries)

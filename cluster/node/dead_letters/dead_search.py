@@ -15,6 +15,7 @@ may have succeeded later. So a task is returned only if the ledger has its outco
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
 from quorate.cluster.node.descriptions import describe_dead
@@ -40,7 +41,11 @@ from quorate.cluster.values.log.records import StoredRecord, parse_place
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import NewTask
 from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView
+from quorate.executor import PayloadError, decode_arguments
+from quorate.executor.internal_api import with_keyword
 
+# With these keyword arguments, `quorate.celery` stores how to read the others. A correction keeps them.
+KEPT_KEYWORDS = frozenset({"celery:input", "celery:starmap", "celery:tagged"})
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
 # The text shown for a settled record until the scan reaches its settlement, which has the details.
 SETTLED_PLACEHOLDER = "settled"
@@ -183,6 +188,10 @@ def corrected(found: Sequence[FoundDead], key: int, arguments: bytes) -> tuple[F
         raise Refused(f"task {key} is not in the dead-letter queue")
     if found[0].view.settled:
         raise Refused(f"task {key} was already retried or discarded: see `quorate dead show {key}`")
+    with suppress(PayloadError):  # the old arguments may be the fault, and the submit validates the new ones
+        _, old = decode_arguments(found[0].envelope.arguments)
+        for name in sorted(KEPT_KEYWORDS & old.keys()):
+            arguments = with_keyword(arguments, name, old[name])
     envelope = replace(found[0].envelope, arguments=arguments)
     return replace(found[0], envelope=envelope), NewTask(handler=envelope.handler, arguments=arguments)
 

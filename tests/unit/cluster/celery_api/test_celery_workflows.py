@@ -243,3 +243,26 @@ def test_an_overridden_apply_async_is_called_once_for_each_task() -> None:
         assert (counted.s(1) | counted.s()).delay().get() == 3
         counted.apply_async((1,), link=counted.s())
     assert notes == ["submitted"] * 4
+
+
+@pytest.mark.parametrize(
+    ("workflow", "arguments", "value"),
+    [
+        (same.s(20) | plus.s("text"), [4], 24),
+        (same.s(20) | plus.s("text"), {"b": 4}, 24),
+        (same.s(20) | plus.si(1, "text"), [1, 2], 3),
+        (plus.starmap([(1, 2), (3, "text")]), [[1, 2], [3, 4]], [3, 7]),
+    ],
+)
+def test_a_corrected_step_keeps_its_input(workflow: Signature, arguments: Any, value: object) -> None:
+    with in_memory(at_once=True) as client:
+        key = client.retry_dead(int(workflow.delay().id), arguments)
+        assert app.AsyncResult(key).get() == value
+
+
+def test_a_replaced_task_runs_again_with_corrected_arguments() -> None:
+    with in_memory(at_once=True) as client:
+        result = becomes.delay(plus.s(1, "text"))
+        client.retry_dead(client.submitted[-1].key, [1, 2])  # the replaced task waits for this one
+        key = client.retry_dead(int(result.id), [same.s(5)])
+        assert app.AsyncResult(key).get() == 5
