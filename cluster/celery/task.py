@@ -29,7 +29,7 @@ from quorate.cluster.celery.publishing.submits import Application, new_task, sub
 from quorate.cluster.celery.running import task_run
 from quorate.cluster.celery.running.request import Request, RetryCall, parent_request, request_of, running
 from quorate.cluster.celery.running.retry_rules import RetryDelay, is_exhausted, retry_arguments, wait_s
-from quorate.cluster.celery.workflows import launch
+from quorate.cluster.celery.workflows import inputs, launch
 from quorate.cluster.celery.workflows.launch import batchable
 from quorate.cluster.celery.workflows.replacing import replace_task
 from quorate.cluster.celery.workflows.signatures import Signature, as_signature, chunks, xmap, xstarmap
@@ -285,8 +285,14 @@ class Task:
             # before it. Store the difference that makes this sum one more than the current `request.retries`.
             next_call = retry.call._replace(retries=request.retries + 1 - request.context.attempt)
             is_json = has_new_arguments and uses_json(self.app, self.serializer)
-            stored = dump_call(next_call, is_json=is_json, task=self.name if has_new_arguments else "")
-            retry.next_arguments = call_task(self.name, *stored).arguments
+            dump = partial(dump_call, is_json=is_json, task=self.name if has_new_arguments else "")
+            try:
+                retry.next_arguments = call_task(self.name, *dump(next_call)).arguments
+            except Refused:
+                # The results of a workflow's earlier steps may be too large to store together.
+                if (shorter := inputs.without_results(next_call, request, self)) is None:
+                    raise
+                retry.next_arguments = call_task(self.name, *dump(shorter)).arguments
             request.retry_calls.append(RetryCall(retry, is_additional=has_new_arguments and not throw))
         if throw:
             raise retry

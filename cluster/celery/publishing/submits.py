@@ -105,6 +105,8 @@ def _after_publish(app: Application, task: NewTask, key: int) -> AsyncResult:
 def submit_retry(app: Application, request: Request, retry: Retry, priority: object) -> None:
     """Submit `retry` as a separate task, which continues the retry count of `request`."""
     call = load_call(*decode_arguments(retry.next_arguments or b""))
+    if call.input and retry.call:
+        call = retry.call  # a separate task has no predecessors from which it could read its input
     options = {name: request.get(name) for name in ("headers", "expires", "ignore_result")}
     options |= {"countdown": retry.when, "retries": request.retries + 1}
     options |= {} if priority is None else {"priority": priority}

@@ -68,6 +68,7 @@ class Request:
     # Whether the task's function has been entered. After that, calling the task again is a nested call, not this run.
     has_entered_run: bool = False
     retry_calls: list[RetryCall] = field(default_factory=list)
+    step_input: Any = None  # the `Input` of a workflow step that is not an errback
     replacement: Replaced | None = None  # set once the task has called `replace`
     owner: Any = None  # the `Task` object; `task` is its name
     last_state_update: tuple[str, Any] = ("", None)  # state and metadata of the last `update_state` call

@@ -117,6 +117,7 @@ class WorkerRun:
             request.args = inputs.errback_arguments(given, failed, task, request.args, request.kwargs)
         else:
             request.args = inputs.arguments(given, outcomes, request.args)
+            request.step_input = given
         return None
 
     def _without_run(self, outcome: StoredResult) -> Any:

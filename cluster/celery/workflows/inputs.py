@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Any, NamedTuple, TypeAlias
 
 from quorate.cluster.celery import states
-from quorate.cluster.celery.publishing.serialization import StoredResult, load_result
+from quorate.cluster.celery.publishing.serialization import StoredCall, StoredResult, load_result
 from quorate.cluster.celery.results import AsyncResult
 from quorate.cluster.celery.running.request import Request
 from quorate.cluster.values.errors import ResultGone
@@ -71,6 +71,15 @@ def obstacle(given: Input, outcomes: Sequence[StoredResult]) -> StoredResult | N
 def arguments(given: Input, outcomes: Sequence[StoredResult], args: Sequence[Any]) -> list[Any]:
     """Return the positional arguments of a step that is not an errback."""
     return [_value(given.shape, iter(outcomes)), *args] if given.is_passed else list(args)
+
+
+def without_results(retry: StoredCall, request: Request, task: Any) -> StoredCall | None:
+    """Return a retry that reads its first argument from the predecessors again, or None if that would change it."""
+    given = request.step_input
+    if given is None or not given.is_passed or request.context is None:
+        return None
+    is_unchanged = retry.args[:1] == arguments(given, fetch_outcomes(given, request.context.after, task), ())
+    return retry._replace(args=retry.args[1:], input=given) if is_unchanged else None
 
 
 def errback_arguments(given: Input, failed: AsyncResult, task: Any, args: Sequence[Any], kwargs: Any) -> list[Any]:

@@ -266,3 +266,20 @@ def test_a_replaced_task_runs_again_with_corrected_arguments() -> None:
         client.retry_dead(client.submitted[-1].key, [1, 2])  # the replaced task waits for this one
         key = client.retry_dead(int(result.id), [same.s(5)])
         assert app.AsyncResult(key).get() == 5
+
+
+@app.task(bind=True)
+def retries_once(self: Any, pages: list[str], extra: int = 0, *, drops_a_page: bool = False) -> int:
+    if not self.request.retries:
+        if drops_a_page:
+            pages.pop()
+        raise self.retry(countdown=0)
+    return len(pages) + extra
+
+
+def test_a_step_can_retry_with_an_input_that_is_too_large_to_store() -> None:
+    header = [same.s("x" * 500_000) for _ in range(3)]
+    with in_memory(at_once=True):
+        assert chord(header, retries_once.s(10)).delay().get() == 13
+        with pytest.raises(Refused, match="limit is 900000"):  # reading the input again would undo the change
+            chord(header, retries_once.s(drops_a_page=True)).delay().get()
