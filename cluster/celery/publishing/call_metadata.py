@@ -17,6 +17,7 @@ class CallMetadata(NamedTuple):
         ignore_result: Overrides the task's option.
         is_expired: The call expires before it is due, which Quorate's submit option `expires_s` cannot express.
         salt: The random part of the task's UUID. The other part is the integer ID that the cluster assigns.
+        successors: For "chain" and "callbacks", the name of a task that follows this one in that role.
     """
 
     root_id: str | None = None
@@ -29,6 +30,7 @@ class CallMetadata(NamedTuple):
     priority: int | str | None = None
     queue: str | None = None
     salt: int | None = None
+    successors: Mapping[str, str] | None = None
 
     def encode(self, task: str) -> bytes:
         """Return the stored form, which is empty if nothing is set. Raises `Refused`, which names `task`."""

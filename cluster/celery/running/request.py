@@ -14,18 +14,8 @@ from quorate.cluster.celery.exceptions import Replaced, Retry
 from quorate.executor import Context
 
 # Attributes of Celery's request that have no counterpart in Quorate.
-ALWAYS_NONE = (
-    "callbacks",
-    "chain",
-    "chord",
-    "errbacks",
-    "group",
-    "group_index",
-    "origin",
-    "reply_to",
-    "shadow",
-    "timelimit",
-)
+ALWAYS_NONE = ("chord", "errbacks", "group", "group_index", "origin", "reply_to", "shadow", "timelimit")
+SUCCESSORS = ("callbacks", "chain")  # in Celery, a task can stop its workflow by clearing these
 
 
 class RetryCall(NamedTuple):
@@ -68,6 +58,7 @@ class Request:
     # Whether the task's function has been entered. After that, calling the task again is a nested call, not this run.
     has_entered_run: bool = False
     retry_calls: list[RetryCall] = field(default_factory=list)
+    successors: Mapping[str, str] = field(default_factory=dict)  # see `CallMetadata`
     step_input: Any = None  # the `Input` of a workflow step that is not an errback
     replacement: Replaced | None = None  # set once the task has called `replace`
     owner: Any = None  # the `Task` object; `task` is its name
@@ -87,7 +78,18 @@ class Request:
     def hostname(self) -> str:
         return socket.gethostname()
 
+    def changed_successors(self) -> str | None:
+        """Return "callbacks" or "chain" if the task has changed that attribute."""
+        used = (name for name in SUCCESSORS if name in vars(self))
+        return next((name for name in used if (vars(self)[name] or None) != self._outline(name)), None)
+
+    def _outline(self, name: str) -> list[dict[str, str]] | None:
+        """Return a stand-in for Celery's list of signatures, which tasks often test before they clear it."""
+        return [{"task": self.successors[name]}] if name in self.successors else None
+
     def __getattr__(self, name: str) -> Any:
+        if name in SUCCESSORS:
+            return vars(self).setdefault(name, self._outline(name))
         headers = vars(self).get("headers", {})
         if name not in headers and name not in ALWAYS_NONE:
             raise AttributeError(f"the request has no attribute or header {name!r}: {unsupported(f'request.{name}')}")

@@ -19,11 +19,13 @@ from types import TracebackType
 from typing import Any, NamedTuple, Protocol
 
 from quorate.cluster.celery import states
+from quorate.cluster.celery.differences import unsupported
 from quorate.cluster.celery.exceptions import Ignore, Reject, Retry
 from quorate.cluster.celery.publishing.submits import Application, submit_retry
 from quorate.cluster.celery.running.request import Request, running
 from quorate.cluster.celery.running.retry_rules import Backoff, backoff_s
 from quorate.cluster.celery.signaling import signals
+from quorate.cluster.values.errors import Refused
 from quorate.executor import RetryLater, ShutdownInterrupt, TaskCancelled, TimeLimitExceeded
 from quorate.executor.internal_api import retry_later_in, running_to_end
 
@@ -122,6 +124,9 @@ class _Attempt:
         """Call the success hooks and return `value`. Raises `Retry` instead if the task called `retry()` earlier."""
         if (retry := self._resolve_retries(value)) is not None:
             self._retry(retry)
+        if changed := self._request.changed_successors():  # the successors are already submitted, and would run
+            problem = unsupported(f"changing request.{changed}")
+            self._fail(Refused(f"{problem}, or raise Ignore to stop the workflow"))
         self._value = value
         runtime = time.monotonic() - self._started_s
         self._call_hook_logging_errors(self._task.on_success, value, *self.hook_args)
@@ -135,6 +140,10 @@ class _Attempt:
         final = self._resolve_retries(final) or retry_later_in(final) or final
         if isinstance(final, RetryLater):
             self._retry(final)
+        self._fail(final)
+
+    def _fail(self, final: BaseException) -> None:
+        """Call the failure hooks, and raise `final`."""
         if not isinstance(final, Ignore | Reject):
             info = ExceptionInfo.of(final)
             self._task.on_failure(final, *self.hook_args, info)

@@ -63,6 +63,7 @@ class WorkerRun:
             expires=metadata.expires,
             ignore_result=task.ignores_result(metadata.ignore_result),
             headers=metadata.headers or {},
+            successors=metadata.successors or {},
             context=context,
             time_limit=task.time_limit or conf.task_time_limit,
             soft_time_limit=task.soft_time_limit or conf.task_soft_time_limit,

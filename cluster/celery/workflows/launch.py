@@ -123,6 +123,7 @@ def _submit_options(step: Step, ids: Mapping[Step, str], root_id: str | None) ->
     options = {**step.options, "task_id": ids[step], "root_id": root_id} if ids else dict(step.options)
     if step.is_awaited:
         options["ignore_result"] = False  # its successors read the result
+        options["successors"] = step.successors
     if step.after:
         options["parent_id"] = ids[last_steps(step.source)[-1]]
         if any(isinstance(options.get(name), int | float) and options[name] for name in ("countdown", "expires")):

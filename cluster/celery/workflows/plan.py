@@ -44,6 +44,7 @@ class Step:
         unless_failed: For an errback, the part whose failure means that `source` was never reached.
         parent: The `parent` of the step's result.
         is_awaited: Whether another step waits for this one.
+        successors: See `CallMetadata`.
     """
 
     task: CallableTask
@@ -57,6 +58,7 @@ class Step:
     unless_failed: Part | None
     parent: Part | None
     is_awaited: bool = False
+    successors: dict[str, str] = field(default_factory=dict)
 
     @property
     def after(self) -> list[Step]:
@@ -133,6 +135,8 @@ class Plan:
             part = self._step(signature, at)
         if task_id and isinstance(part, Step):
             part.options["task_id"] = task_id
+        if links and isinstance(part, Step):
+            part.successors["callbacks"] = links[0]["task"]
         for link in links:  # as in Celery, the callback of a group does not receive its results
             self._add(link, _Position(part, unless_failed=part, is_immutable=kind == "group"))
         return part
@@ -177,6 +181,8 @@ class Plan:
             if is_header and at.is_errback and _is_empty(call):
                 continue  # the next call has to watch for the failure instead
             part = self._add(call, at._replace(errbacks=() if is_header and not _calls_errbacks(call) else errbacks))
+            if index < len(calls) and isinstance(part, Step):
+                part.successors["chain"] = calls[index]["task"]
             at = _Position(part, part, at.unless_failed if is_header else part, options=options)
         return part
 

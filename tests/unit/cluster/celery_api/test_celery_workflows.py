@@ -283,3 +283,34 @@ def test_a_step_can_retry_with_an_input_that_is_too_large_to_store() -> None:
         assert chord(header, retries_once.s(10)).delay().get() == 13
         with pytest.raises(Refused, match="limit is 900000"):  # reading the input again would undo the change
             chord(header, retries_once.s(drops_a_page=True)).delay().get()
+
+
+@app.task(bind=True)
+def stops(self: Any, attribute: str, how: str) -> str:
+    if how == "assign" or (how == "test first" and getattr(self.request, attribute)):
+        setattr(self.request, attribute, None)
+    elif how == "in place":
+        getattr(self.request, attribute).clear()
+    return how
+
+
+@pytest.mark.parametrize("how", ["assign", "test first", "in place"])
+def test_a_task_that_clears_its_successors_fails_and_they_do_not_run(how: str) -> None:
+    with in_memory(at_once=True):
+        for result in (
+            (stops.s("chain", how) | note.s()).delay(),
+            (same.s(1) | stops.si("chain", how) | group(note.s(), note.s())).delay(),
+            stops.apply_async(("callbacks", how), link=note.s()),
+        ):
+            with pytest.raises(Refused, match=r"is not supported.* real Celery.* Ignore"):
+                result.get()
+    assert notes == []
+
+
+def test_clearing_successors_that_a_task_does_not_have_changes_nothing() -> None:
+    with in_memory(at_once=True):
+        assert (same.s(1) | stops.si("chain", "assign")).delay().get() == "assign"
+        assert (stops.s("callbacks", "assign") | same.s()).delay().get() == "assign"
+        assert chord([stops.s("chain", "assign")], same.s()).delay().get() == ["assign"]
+        stops.apply_async(("chain", "assign"), link=note.s())
+    assert notes == ["assign"]
