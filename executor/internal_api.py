@@ -80,6 +80,7 @@ if TYPE_CHECKING:
     from quorate.executor.values.encoding.payload import model_refusal as model_refusal
     from quorate.executor.values.encoding.payload import with_keyword as with_keyword
     from quorate.executor.values.encoding.plain_values import DEPTH_MAX as DEPTH_MAX
+    from quorate.executor.values.encoding.plain_values import is_plain as is_plain
     from quorate.executor.values.encoding.plain_values import nearest_value as nearest_value
     from quorate.executor.values.encoding.time_zones import MARKER as MARKER
     from quorate.executor.values.encoding.time_zones import join_zones as join_zones
@@ -152,7 +153,7 @@ _NAMES = {  # module -> the names that it provides
         "model_refusal",
         "with_keyword",
     ),
-    "values.encoding.plain_values": ("DEPTH_MAX", "nearest_value"),
+    "values.encoding.plain_values": ("DEPTH_MAX", "is_plain", "nearest_value"),
     "values.encoding.time_zones": ("MARKER", "join_zones", "split_zones", "without_repairs"),
     "values.histogram": ("EDGES_S", "Histogram"),
     "values.key_sequence": ("key_runs", "pack_keys", "unpack_keys"),

@@ -17,7 +17,8 @@ class CallMetadata(NamedTuple):
         ignore_result: Overrides the task's option.
         is_expired: The call expires before it is due, which Quorate's submit option `expires_s` cannot express.
         salt: The random part of the task's UUID. The other part is the integer ID that the cluster assigns.
-        successors: For "chain" and "callbacks", the name of a task that follows this one in that role.
+        successors: For "chain", "callbacks" and "errbacks", the name of a task that follows this one in that role.
+        needs_result: Other tasks wait for this one, and the application has not set `ignore_result` on the call.
     """
 
     root_id: str | None = None
@@ -31,6 +32,7 @@ class CallMetadata(NamedTuple):
     queue: str | None = None
     salt: int | None = None
     successors: Mapping[str, str] | None = None
+    needs_result: bool | None = None
 
     def encode(self, task: str) -> bytes:
         """Return the stored form, which is empty if nothing is set. Raises `Refused`, which names `task`."""

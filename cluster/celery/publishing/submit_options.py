@@ -82,6 +82,7 @@ def submit_options(name: str, celery_options: Mapping[str, Any], now: datetime) 
         queue=queue if isinstance(queue := celery_options.get("queue"), str) else None,
         salt=celery_options.get("salt") if task_id is None else parse_salt(str(task_id)),
         successors=celery_options.get("successors") or None,
+        needs_result=celery_options.get("needs_result") or None,
     )
     return TranslatedOptions(options, metadata, unused_options(name, celery_options))
 

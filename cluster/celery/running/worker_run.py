@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any
 
 from quorate.cluster.celery import states
-from quorate.cluster.celery.exceptions import Ignore, Reject, Retry, TaskError
+from quorate.cluster.celery.exceptions import EncodeError, Ignore, Reject, Retry, TaskError
 from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.celery.publishing.serialization import REDELIVERED, StoredResult, dump_result, load_call
 from quorate.cluster.celery.publishing.task_ids import id_of
@@ -22,8 +22,16 @@ from quorate.cluster.celery.running.stored_errors import note_arguments
 from quorate.cluster.celery.signaling import signals
 from quorate.cluster.celery.task import Task
 from quorate.cluster.celery.workflows import inputs
-from quorate.executor import Context, PayloadError, RetryLater, TimeLimitExceeded, decode_arguments, encode_arguments
-from quorate.executor.internal_api import unfinished_work
+from quorate.executor import (
+    Context,
+    PayloadError,
+    RetryLater,
+    TimeLimitExceeded,
+    decode_arguments,
+    encode_arguments,
+    encode_value,
+)
+from quorate.executor.internal_api import is_plain, unfinished_work
 
 EXPIRED = "it expired before it was due"
 
@@ -45,6 +53,7 @@ class WorkerRun:
         if self._input and self._input.is_result and (call.args or call.kwargs):
             self._input = None  # a replaced task has no arguments, unless an operator has given it new ones
         self._after = context.after
+        self._needs_result = metadata.needs_result and not task.ignores_result()
         # Celery's retry count is the number of earlier attempts plus `call.retries`, an offset that can be negative.
         retries = max(0, context.attempt - 1 + call.retries)
         is_redelivered = call.is_redelivered or context.lost_attempts > 0
@@ -135,7 +144,22 @@ class WorkerRun:
         if self._request.ignore_result:
             # A value with work that never ran, such as an unawaited coroutine, is kept so the worker fails the task.
             return value if unfinished_work(value) else None
-        return self._serialized(states.SUCCESS, value)
+        stored = self._serialized(states.SUCCESS, value)
+        if self._needs_result:
+            self._require_storable(stored)
+        return stored
+
+    def _require_storable(self, stored: Any) -> None:
+        """Raise `EncodeError` for a value that would be lost, because successors would take that for a success."""
+        try:
+            encode_value(stored)
+        except TimeLimitExceeded:
+            raise
+        except Exception as error:
+            # Celery has no size limit, so successors that do not use the value may run, unless an errback is waiting.
+            is_tolerated = is_plain(stored) and "errbacks" not in self._request.successors
+            if not is_tolerated and not unfinished_work(stored):  # the worker reports unfinished work itself
+                raise EncodeError(f"the return value of {self._task.name!r} cannot be sent: {error}") from None
 
     def _raised(self, error: Exception) -> Any:
         """Return the result to store after `Ignore`. Otherwise, raise the exception that the cluster should see."""

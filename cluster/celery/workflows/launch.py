@@ -122,6 +122,7 @@ def _submit_options(step: Step, ids: Mapping[Step, str], root_id: str | None) ->
     """Return the step's `apply_async` options. `ids` is empty if no step of the workflow waits for another."""
     options = {**step.options, "task_id": ids[step], "root_id": root_id} if ids else dict(step.options)
     if step.is_awaited:
+        options["needs_result"] = not options.get("ignore_result")
         options["ignore_result"] = False  # its successors read the result
         options["successors"] = step.successors
     if step.after:

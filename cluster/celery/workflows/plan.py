@@ -158,6 +158,7 @@ class Plan:
         for awaited in step.after:
             awaited.is_awaited = True
         for errback in at.errbacks:
+            step.successors["errbacks"] = errback["task"]
             self._add(errback, _Position(step, unless_failed=at.unless_failed, is_errback=True))
         return step
 

@@ -11,6 +11,7 @@ import pytest
 
 from quorate import DeadFilter, Refused, TaskState
 from quorate.celery import Celery, CeleryDifference, Signature, Task, TaskRevokedError, chain, chord, group, signature
+from quorate.celery.exceptions import EncodeError
 from quorate.testing import MemoryClient, in_memory
 from tests.integration.celery_apps.celery_flows import (
     after_a_note,
@@ -314,3 +315,36 @@ def test_clearing_successors_that_a_task_does_not_have_changes_nothing() -> None
         assert chord([stops.s("chain", "assign")], same.s()).delay().get() == ["assign"]
         stops.apply_async(("chain", "assign"), link=note.s())
     assert notes == ["assign"]
+
+
+@app.task
+def unstorable(is_large: bool) -> object:
+    return "x" * 1_200_000 if is_large else object()
+
+
+@app.task(ignore_result=True)
+def unstorable_and_ignored() -> object:
+    return object()
+
+
+@pytest.mark.parametrize(
+    "workflow",
+    [
+        unstorable.s(False),
+        unstorable.s(True),
+        unstorable.s(False) | note.si("next"),
+        chord([unstorable.s(False), same.s(1)], note.si("body")),
+    ],
+)
+def test_a_result_that_cannot_be_stored_fails_the_workflow(workflow: Signature) -> None:
+    with in_memory(at_once=True), pytest.raises(EncodeError, match="cannot be sent"):
+        workflow.apply_async(link_error=note.si("failed")).get()
+    assert notes == ["failed"]
+
+
+@pytest.mark.parametrize(
+    "first", [unstorable.s(True), unstorable.s(False).set(ignore_result=True), unstorable_and_ignored.s()]
+)
+def test_an_unused_result_that_celery_accepts_does_not_stop_the_workflow(first: Signature) -> None:
+    with in_memory(at_once=True):
+        assert (first | same.si("next")).delay().get() == "next"
