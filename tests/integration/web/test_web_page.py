@@ -16,6 +16,7 @@ from typer.testing import CliRunner
 from quorate import DeadFilter
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
+from quorate.cluster.values.task_ids import uuid_of
 from tests.integration.limits.test_steering import await_limit
 from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page
 from tests.waiting import each_in_time, until
@@ -265,8 +266,11 @@ def test_a_task_is_looked_up_and_cancelled(page: Page, shop: Shop) -> None:
     done = shop.client.submit("resize", "cat.jpg", width=300)
     assert done.result() == "300/cat.jpg"
     show(page, shop, "tasks")
-    page.get_by_label("Task key").fill(str(done.key))
-    page.keyboard.press("Enter")
+    page.get_by_label("Task key").fill(uuid_of(done.key))  # the node resolves an ID that differs from the key
+    search = page.get_by_role("button", name="Search")
+    background = search.evaluate("button => getComputedStyle(button).backgroundColor")
+    search.click()
+    expect(search).to_have_css("background-color", background)  # its white text stays readable under the pointer
     expect(page.get_by_text('"300/cat.jpg"')).to_be_visible()
     expect(page.get_by_role("listitem").filter(has_text="succeeded")).to_be_visible()
     expect(page.get_by_text("cat.jpg is 300 wide")).to_be_visible()

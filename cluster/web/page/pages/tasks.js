@@ -107,16 +107,23 @@ function recentRuns(data, query) {
 }
 
 const isOneTask = (query) => Boolean(query.key || query.unique);
+// The node resolves several forms of ID to a key, so an answer is matched with the text that was looked up.
+const lookupOf = (query) => JSON.stringify([query.key || "", query.unique || ""]);
+
+async function load(query) {
+  const answer = isOneTask(query) ? list("task", { key: query.key, unique: query.unique, zone_s: -60 * new Date().getTimezoneOffset() }) : list("runs", filterOf(query));
+  return { ...(await answer), lookup: lookupOf(query) };
+}
 
 export default {
   title: "Tasks",
   isSteady: isOneTask,
-  load: (query) => (isOneTask(query) ? list("task", { key: query.key, unique: query.unique, zone_s: -60 * new Date().getTimezoneOffset() }) : list("runs", filterOf(query))),
+  load,
   view(context) {
     const { data, query, loading, reload } = context;
-    const isOfQuery = data && (query.unique ? data.unique === query.unique : query.key ? data.key === query.key : data.runs);
+    const isOfQuery = data?.lookup === lookupOf(query);
     return html`<form role="search" @submit=${search}>
-        <label>Task key<input name="key" inputmode="numeric" .value=${query.key ?? ""}></label>
+        <label>Task key or ID<input name="key" .value=${query.key ?? ""}></label>
         <label>Idempotency key<input name="unique" .value=${query.unique ?? ""}></label>
         <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
         <label>Tenant<input name="tenant" .value=${query.tenant ?? ""}></label>
