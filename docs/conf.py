@@ -40,7 +40,6 @@ navigation = {
             "use/outbox",
             "use/testing",
             "use/celery",
-            "use/celery-workflows",
             "use/django-tasks",
             "use/http-api",
             "use/languages",
@@ -73,6 +72,7 @@ navigation = {
             "reference/exceptions",
             "reference/cli",
             "reference/settings",
+            "use/celery-imitation",
             "/CHANGELOG",
         ],
         "Developing Quorate": [

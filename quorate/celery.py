@@ -1,4 +1,4 @@
-"""A Celery-compatible API: `from quorate.celery import Celery, shared_task`. See docs/use/celery.md.
+"""An imitation of Celery: `from quorate.celery import Celery, shared_task`. See docs/use/celery-imitation.md.
 
 Submodules have the same names as in Celery, for example `from quorate.celery.schedules import crontab`. After
 `install_alias()`, or with QUORATE_CELERY_ALIAS=1, this module and its submodules are also importable as `celery`.
