@@ -11,6 +11,7 @@ import pytest
 
 from quorate import DeadFilter, Refused, TaskState
 from quorate.celery import Celery, CeleryDifference, Signature, Task, TaskRevokedError, chain, chord, group, signature
+from quorate.celery.exceptions import EncodeError
 from quorate.testing import MemoryClient, in_memory
 from tests.integration.celery_apps.celery_flows import (
     after_a_note,
@@ -243,3 +244,107 @@ def test_an_overridden_apply_async_is_called_once_for_each_task() -> None:
         assert (counted.s(1) | counted.s()).delay().get() == 3
         counted.apply_async((1,), link=counted.s())
     assert notes == ["submitted"] * 4
+
+
+@pytest.mark.parametrize(
+    ("workflow", "arguments", "value"),
+    [
+        (same.s(20) | plus.s("text"), [4], 24),
+        (same.s(20) | plus.s("text"), {"b": 4}, 24),
+        (same.s(20) | plus.si(1, "text"), [1, 2], 3),
+        (plus.starmap([(1, 2), (3, "text")]), [[1, 2], [3, 4]], [3, 7]),
+    ],
+)
+def test_a_corrected_step_keeps_its_input(workflow: Signature, arguments: Any, value: object) -> None:
+    with in_memory(at_once=True) as client:
+        key = client.retry_dead(int(workflow.delay().id), arguments)
+        assert app.AsyncResult(key).get() == value
+
+
+def test_a_replaced_task_runs_again_with_corrected_arguments() -> None:
+    with in_memory(at_once=True) as client:
+        result = becomes.delay(plus.s(1, "text"))
+        client.retry_dead(client.submitted[-1].key, [1, 2])  # the replaced task waits for this one
+        key = client.retry_dead(int(result.id), [same.s(5)])
+        assert app.AsyncResult(key).get() == 5
+
+
+@app.task(bind=True)
+def retries_once(self: Any, pages: list[str], extra: int = 0, *, drops_a_page: bool = False) -> int:
+    if not self.request.retries:
+        if drops_a_page:
+            pages.pop()
+        raise self.retry(countdown=0)
+    return len(pages) + extra
+
+
+def test_a_step_can_retry_with_an_input_that_is_too_large_to_store() -> None:
+    header = [same.s("x" * 500_000) for _ in range(3)]
+    with in_memory(at_once=True):
+        assert chord(header, retries_once.s(10)).delay().get() == 13
+        with pytest.raises(Refused, match="limit is 900000"):  # reading the input again would undo the change
+            chord(header, retries_once.s(drops_a_page=True)).delay().get()
+
+
+@app.task(bind=True)
+def stops(self: Any, attribute: str, how: str) -> str:
+    if how == "assign" or (how == "test first" and getattr(self.request, attribute)):
+        setattr(self.request, attribute, None)
+    elif how == "in place":
+        getattr(self.request, attribute).clear()
+    return how
+
+
+@pytest.mark.parametrize("how", ["assign", "test first", "in place"])
+def test_a_task_that_clears_its_successors_fails_and_they_do_not_run(how: str) -> None:
+    with in_memory(at_once=True):
+        for result in (
+            (stops.s("chain", how) | note.s()).delay(),
+            (same.s(1) | stops.si("chain", how) | group(note.s(), note.s())).delay(),
+            stops.apply_async(("callbacks", how), link=note.s()),
+        ):
+            with pytest.raises(Refused, match=r"is not supported.* real Celery.* Ignore"):
+                result.get()
+    assert notes == []
+
+
+def test_clearing_successors_that_a_task_does_not_have_changes_nothing() -> None:
+    with in_memory(at_once=True):
+        assert (same.s(1) | stops.si("chain", "assign")).delay().get() == "assign"
+        assert (stops.s("callbacks", "assign") | same.s()).delay().get() == "assign"
+        assert chord([stops.s("chain", "assign")], same.s()).delay().get() == ["assign"]
+        stops.apply_async(("chain", "assign"), link=note.s())
+    assert notes == ["assign"]
+
+
+@app.task
+def unstorable(is_large: bool) -> object:
+    return "x" * 1_200_000 if is_large else object()
+
+
+@app.task(ignore_result=True)
+def unstorable_and_ignored() -> object:
+    return object()
+
+
+@pytest.mark.parametrize(
+    "workflow",
+    [
+        unstorable.s(False),
+        unstorable.s(True),
+        unstorable.s(False) | note.si("next"),
+        chord([unstorable.s(False), same.s(1)], note.si("body")),
+    ],
+)
+def test_a_result_that_cannot_be_stored_fails_the_workflow(workflow: Signature) -> None:
+    with in_memory(at_once=True), pytest.raises(EncodeError, match="cannot be sent"):
+        workflow.apply_async(link_error=note.si("failed")).get()
+    assert notes == ["failed"]
+
+
+@pytest.mark.parametrize(
+    "first", [unstorable.s(True), unstorable.s(False).set(ignore_result=True), unstorable_and_ignored.s()]
+)
+def test_an_unused_result_that_celery_accepts_does_not_stop_the_workflow(first: Signature) -> None:
+    with in_memory(at_once=True):
+        assert (first | same.si("next")).delay().get() == "next"
