@@ -10,10 +10,9 @@ from celery.utils.time import rate
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.endings import TaskCheck, report_ending
 from quorate.cluster.celery_apps.messages import ENDED, OPTIONS, REVOCATION, Packed, handler_of, unpack
-from quorate.cluster.celery_apps.task_runs import Consumer, TaskRun
+from quorate.cluster.celery_apps.task_runs import QueuedTask, TaskRun
 from quorate.cluster.values.task import CELERY_MESSAGE
-from quorate.executor import Context, Guarantee, HandlerError, Limit, Retry, TaskDied, handler
-from quorate.executor.checks import AlreadyMarked
+from quorate.executor import Context, Guarantee, HandlerError, Limit, Retry, TaskDied, checks, handler
 from quorate.executor.internal_api import DEATHS, WORKER_CONCURRENCY, as_check, load_check
 
 # The options of `@handler` that a Celery task may declare. Celery has its own retries and time limits.
@@ -35,29 +34,29 @@ def _revocation() -> None:
 
 
 def _declare_queue(worker: Any, broker: Broker, queue: str) -> None:
-    consumers: dict[str, Consumer] = {}
+    queued_tasks: dict[str, QueuedTask] = {}
 
     @handler(name=handler_of(ENDED, queue), guarantee=Guarantee.AT_LEAST_ONCE)
     def ended(key: int, args: Sequence[Any], kwargs: Mapping[str, Packed], error: str) -> None:
         message = unpack(kwargs[CELERY_MESSAGE])
-        report_ending(consumers[message["headers"]["task"]], key, message, error)
+        report_ending(queued_tasks[message["headers"]["task"]], key, message, error)
 
     for name, task in worker.app.tasks.items():
         options = handler_options(worker, task)
-        consumers[name] = Consumer(worker, broker, task, queue, options["guarantee"])
-        _declare(consumers[name], options)
+        queued_tasks[name] = QueuedTask(worker, broker, task, queue, options["guarantee"])
+        _declare(queued_tasks[name], options)
 
 
-def _declare(consumer: Consumer, options: dict[str, Any]) -> None:
+def _declare(queued: QueuedTask, options: dict[str, Any]) -> None:
     def run(args: str, kwargs: str, *, celery_message: Packed, context: Context) -> None:
-        TaskRun(consumer, context, unpack(celery_message)).run()
+        TaskRun(queued, context, unpack(celery_message)).run()
 
     if "check" in options:
-        load_check(consumer.task.name, check := as_check(options["check"]))
-        options["check"] = TaskCheck(consumer, check)
+        load_check(queued.task.name, check := as_check(options["check"]))
+        options["check"] = TaskCheck(queued, check)
     handler(
-        name=handler_of(consumer.task.name, consumer.queue),
-        on_dead=handler_of(ENDED, consumer.queue),
+        name=handler_of(queued.task.name, queued.queue),
+        on_dead=handler_of(ENDED, queued.queue),
         finishes_when_cancelled=True,  # as in Celery, only `terminate` stops a running task
         **options,
     )(run)
@@ -80,5 +79,5 @@ def handler_options(worker: Any, task: Any) -> dict[str, Any]:
     if str(cap := worker.app.conf.worker_concurrency).isdecimal() and int(cap):
         options["limits"] = [*own.get("limits", ()), Limit(WORKER_CONCURRENCY, concurrency=int(cap), scope="node")]
     runs_again = task.reject_on_worker_lost or options["guarantee"] == Guarantee.EXACTLY_ONCE
-    rules = {TaskDied: Retry(max_attempts=DEATHS if runs_again else 1), AlreadyMarked: Retry()}
+    rules = {TaskDied: Retry(max_attempts=DEATHS if runs_again else 1), checks.AlreadyMarked: Retry()}
     return options | {"retry": Retry(max_attempts=1, on=rules)}

@@ -13,27 +13,26 @@ from celery.app.trace import build_tracer
 from celery.exceptions import Terminated, WorkerLostError
 
 from quorate.cluster.celery_apps.messages import Message, Packed, unpack
-from quorate.cluster.celery_apps.task_runs import RECORDED, Consumer
+from quorate.cluster.celery_apps.task_runs import RECORDED, QueuedTask
 from quorate.cluster.values.task import TaskState
-from quorate.executor import Answer, CheckResult, Context
-from quorate.executor.checks import Check
+from quorate.executor import Answer, CheckResult, Context, checks
 from quorate.executor.internal_api import ask
 
 
-def report_ending(consumer: Consumer, key: int, message: Message, error: str) -> None:
+def report_ending(queued: QueuedTask, key: int, message: Message, error: str) -> None:
     """Report a dead task as a lost worker. Without an `error`, report a task that was to be terminated."""
-    client, task_id = consumer.broker.client, message["headers"]["id"]
-    if error.startswith(RECORDED) or _state(consumer, task_id) in (states.SUCCESS, states.REVOKED):
+    client, task_id = queued.broker.client, message["headers"]["id"]
+    if error.startswith(RECORDED) or _state(queued, task_id) in (states.SUCCESS, states.REVOKED):
         return
     if client.find_alias(str(task_id)) not in (0, key):  # its retry was published, and has the ID now
         return
     if not error and client.status(key).state is not TaskState.CANCELLED:
         return
-    request = consumer.request(message)
+    request = queued.request(message)
     try:
         raise WorkerLostError(error) if error else Terminated("SIGTERM")
     except (WorkerLostError, Terminated):
-        with _replaced(consumer.task, reject_on_worker_lost=False):  # those attempts are used up
+        with _replaced(queued.task, reject_on_worker_lost=False):  # those attempts are used up
             request.on_failure(ExceptionInfo())
 
 
@@ -45,8 +44,8 @@ class TaskCheck:
     result, which is None, is stored and its workflow continues.
     """
 
-    consumer: Consumer
-    check: Check
+    queued: QueuedTask
+    check: checks.Check
 
     @property
     def is_fencing(self) -> bool:
@@ -57,19 +56,19 @@ class TaskCheck:
         return self.check.settle_s
 
     def __call__(self, context: Context, /, *described: Any, celery_message: Packed = (), **_: Any) -> CheckResult:  # type: ignore[assignment]
-        consumer, task = self.consumer, self.consumer.task
-        request = consumer.request(unpack(celery_message))
+        queued, task = self.queued, self.queued.task
+        request = queued.request(unpack(celery_message))
         result = ask(self.check, context, request.args, request.kwargs)
-        if result.answer is Answer.DONE and _state(consumer, request.id) != states.SUCCESS:
+        if result.answer is Answer.DONE and _state(queued, request.id) != states.SUCCESS:
             with _replaced(task, run=lambda *args, **kwargs: None):
-                trace = build_tracer(task.name, task, hostname=request.hostname, app=consumer.worker.app)
+                trace = build_tracer(task.name, task, hostname=request.hostname, app=queued.worker.app)
                 trace(request.id, request.args, request.kwargs, vars(request._context))
         return result
 
 
-def _state(consumer: Consumer, task_id: str) -> str | None:
+def _state(queued: QueuedTask, task_id: str) -> str | None:
     """Return the task's state, or None if the application has no result backend."""
-    backend = consumer.task.backend
+    backend = queued.task.backend
     return str(backend.get_state(task_id)) if hasattr(backend, "_get_task_meta_for") else None
 
 

@@ -38,7 +38,7 @@ _log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Consumer:
+class QueuedTask:
     """One Celery task on one queue. `worker` is Celery's `WorkController`, and `guarantee` is the handler's."""
 
     worker: Any
@@ -68,8 +68,8 @@ class Consumer:
 class TaskRun:
     """One run of a message. It is also the pool of its `Request`, which runs the task in this process."""
 
-    def __init__(self, consumer: Consumer, context: Context, message: Message) -> None:
-        self._consumer, self._context, self._message = consumer, context, message
+    def __init__(self, queued: QueuedTask, context: Context, message: Message) -> None:
+        self._queued, self._context, self._message = queued, context, message
         self._options = message["properties"].get(OPTIONS) or {}
         self._next: Message | None = None  # replaces the message in the next attempt
         self._error: BaseException | None = None
@@ -88,8 +88,8 @@ class TaskRun:
                 raise (TaskExpired if is_expired else TaskWithdrawn)(f"Celery has discarded task {request.id}")
         finally:
             state.revoked.discard(request.id)
-        signals.task_received.send(sender=self._consumer.worker.consumer, request=request)
-        self._consumer.task.quorate_context = self._context
+        signals.task_received.send(sender=self._queued.worker.consumer, request=request)
+        self._queued.task.quorate_context = self._context
         token = intercept.set(self._intercept)
         try:
             request.execute_using_pool(self)
@@ -103,16 +103,16 @@ class TaskRun:
 
     def _is_revoked(self) -> bool:
         try:
-            return any(map(self._consumer.broker.client.find_unique, revocations_of(self._message)))
+            return any(map(self._queued.broker.client.find_unique, revocations_of(self._message)))
         except Unavailable as error:
             _log.warning("task %d was not started, because it may be revoked: %s", self._context.key, error)
             raise TaskHandedBack(str(error)) from None
 
     def _decode(self) -> Any:
         try:
-            return self._consumer.request(self._message, self._on_reject)
+            return self._queued.request(self._message, self._on_reject)
         except Exception as error:
-            self._consumer.task.backend.mark_as_failure(self._message["headers"]["id"], error)
+            self._queued.task.backend.mark_as_failure(self._message["headers"]["id"], error)
             self._fail(error)
 
     def apply_async(
@@ -158,7 +158,7 @@ class TaskRun:
         is_retry = headers.get("retries", 0) > own.get("retries", 0)
         if is_retry and inherited:
             message["properties"].setdefault(OPTIONS, inherited)
-        if self._options.get("guarantee", self._consumer.guarantee) == Guarantee.AT_MOST_ONCE:
+        if self._options.get("guarantee", self._queued.guarantee) == Guarantee.AT_MOST_ONCE:
             if is_retry and "order_key" in inherited:
                 raise Refused("a retry would lose its position in its order key: give the task acks_late=True")
             return False
@@ -168,7 +168,7 @@ class TaskRun:
         return self._next is message
 
     def _retry(self, message: Message) -> NoReturn:
-        task = task_of(self._consumer.queue, message)
+        task = task_of(self._queued.queue, message)
         retry = RetryLater(max(0.0, task.at_ms / 1000 - time.time()), str(self._error or ""))
         retry.next_arguments = task.arguments
         raise retry

@@ -32,9 +32,9 @@ def options_text(description: TaskDescription | None) -> str:
 
 
 def label(handler: str, kind: str, description: TaskDescription | RunView | None) -> str:
-    """Return the handler's column of a table, such as "report large (acme)"."""
-    tenant = description.tenant if description else ""
-    return " ".join(filter(None, (handler, kind, tenant and f"({tenant})")))
+    """Return the handler's column of a table, such as "report large (acme) [invoice-7]"."""
+    tenant, alias = description.tenant if description else "", getattr(description, "alias", "")
+    return " ".join(filter(None, (handler, kind, tenant and f"({tenant})", alias and f"[{alias}]")))
 
 
 @contextmanager

@@ -82,7 +82,7 @@ def test_a_new_version_gets_its_own_preloader_and_the_old_one_exits(source, tmp_
     with running(source) as (executor, run):
         old = decode_value(run("where").result)[0]
         (tmp_path / "preloaded.py").write_text(f"{MODULE}\nVERSION = 22")
-        executor.load(replace(source, version="2"))
+        executor.load(replace(source, version="2"), trial=False)
         until(lambda: decode_value(run("where").result)[2] == 22, "the new version runs")
         until((tmp_path / f"exit {old}").exists, "the old preloader runs its atexit functions")
         until(lambda: not is_alive(old), "it exits")

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.unit
 # The start of `file:name` for declarations that only a library or an application uses.
 USED_ELSEWHERE = (
     *("cluster/celery/", "cluster/django_tasks/backend.py", "cluster/outbox/django_app/"),  # Celery's and Django's API
+    *("cluster/celery_apps/transport.py", "cluster/celery_apps/worker.py:on_"),  # Kombu and Celery
     *("consensus/raft/library.py", "consensus/storage/journal.py"),  # pysyncobj
     *("executor/checks/email_check.py:_create_socket", "executor/checks/http_check.py:http"),  # imaplib and urllib
     *("executor/handlers/http_connection.py", "cluster/rpc/submit_links.py:data_received"),  # httptools and asyncio

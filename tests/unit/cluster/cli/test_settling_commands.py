@@ -102,6 +102,9 @@ class MemoryNode:
         first = [self.bound.setdefault(task.unique, task.key) for task in tasks]
         return [Submitted(key=key, was_bound=key != task.key) for key, task in zip(first, tasks, strict=True)]
 
+    def find_alias(self, alias: str, *, timeout_s: float) -> int:
+        return 0
+
     def reserve(self, count: int, *, timeout_s: float) -> range:
         return range(50 + len(self.bound), 50 + len(self.bound) + count)
 
@@ -234,8 +237,8 @@ def test_filters_reach_the_node(api: str, node: MemoryNode) -> None:
     [
         (("dead", "list", "--since", "soon"), "--since"),
         (("dead", "list", "--outcome", "done"), "--outcome"),
-        (("dead", "list", "0"), "neither a task key"),
-        (("dead", "show", "x"), "neither a task key"),
+        (("dead", "list", "0"), "is not a task key"),
+        (("dead", "show", "x"), "nor the alias or Celery ID"),
         (("dead", "retry"), "no tasks selected"),
         (("dead", "discard", "--yes"), "no tasks selected"),
         (("doubt", "resolve", "7"), "--executed or --retry"),

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.unit
         ({"countdown": 3600}, "'countdown' is not a task option: did you mean 'delay_s'?"),
         ({"uniqe": "x"}, "did you mean 'unique'?"),
         ({"eta": 0}, "did you mean 'at'?"),
-        ({"colour": "red"}, "the options are after, at, cost, de"),
+        ({"colour": "red"}, "the options are after, alias, at, cost, de"),
         ({"at": "9:00"}, "give a datetime with its time zone"),
     ],
 )

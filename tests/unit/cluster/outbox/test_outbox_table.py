@@ -39,6 +39,7 @@ GIVEN = {
     "cost": 3,
     "after": [5, 3],
     "run_if": "failed",
+    "alias": "invoice-7",
 }
 
 
