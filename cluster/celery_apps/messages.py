@@ -7,6 +7,7 @@ call's `args` and `kwargs`, for operators, and the message itself under the keyw
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
@@ -44,13 +45,24 @@ def split_handler(handler: str) -> tuple[str, str]:
 def pack(message: Message) -> Packed:
     """Return a message as an argument. Raises `Refused` if it is too large."""
     body = message["body"].encode() if isinstance(message["body"], str) else bytes(message["body"])
-    text = json.dumps({name: value for name, value in message.items() if name != "body"})
+    rest = {name: value for name, value in message.items() if name != "body"}
+    try:
+        text = json.dumps(rest)
+    except TypeError:  # Celery turns any unknown option of a call into a property, which an AMQP broker would drop
+        properties = {name: value for name, value in rest["properties"].items() if _is_json(value)}
+        text = json.dumps({**rest, "properties": properties})
     if (size := len(text) + len(body)) > MESSAGE_BYTES_MAX:
         raise Refused(
             f"the message of task {message['headers']['task']} has {size:,} bytes, but the limit is "
             f"{MESSAGE_BYTES_MAX:,}: store large data elsewhere and pass a reference to it, or set task_compression"
         )
     return [text, body]
+
+
+def _is_json(value: object) -> bool:
+    with suppress(TypeError):
+        return bool(json.dumps(value))
+    return False
 
 
 def unpack(packed: Packed) -> Message:

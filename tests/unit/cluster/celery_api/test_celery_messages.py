@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import uuid
+
 import kombu
 import pytest
 
 from quorate import SettingsError
 from quorate.cluster.celery_apps.broker import Broker
-from quorate.cluster.celery_apps.messages import priority_of
+from quorate.cluster.celery_apps.messages import pack, priority_of, unpack
 
 pytestmark = pytest.mark.unit
 
@@ -36,6 +38,12 @@ def test_the_default_priority_is_normal_and_no_order_is_reversed(default, option
 def test_kombu_knows_the_scheme_and_a_worker_prefers_its_own_node(url, addresses, monkeypatch):
     monkeypatch.setenv("QUORATE_OWN_API", "own:1")
     assert kombu.Connection(url).transport.broker.addresses == addresses
+
+
+def test_a_message_keeps_all_but_the_properties_that_are_not_json():
+    kept = {"user": uuid.uuid4(), "priority": 3}
+    message = {"body": b"\x80\xff", "headers": {"task": "add", "id": "7"}, "properties": kept}
+    assert unpack(pack(message | {"properties": kept | {"request": object()}})) == message
 
 
 def test_credentials_in_the_url_are_refused_and_never_shown():
