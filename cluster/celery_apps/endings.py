@@ -30,7 +30,7 @@ def report_ending(queued: QueuedTask, key: int, message: Message, error: str) ->
         return
     request = queued.request(message)
     try:
-        raise WorkerLostError(error) if error else Terminated("SIGTERM")
+        raise WorkerLostError(f"Worker exited prematurely: {error}") if error else Terminated("SIGTERM")
     except (WorkerLostError, Terminated):
         with _replaced(queued.task, reject_on_worker_lost=False):  # those attempts are used up
             request.on_failure(ExceptionInfo())

@@ -59,7 +59,7 @@ class Inspection:
         return [Queue(name, Exchange(name), name).as_dict(recurse=True) for name in _queues(self.workers[worker])]
 
     def registered(self, worker: str) -> Any:
-        names = (split_handler(handler) for handler in self.workers[worker].handlers)
+        names = (split_handler(handler) for handler in _handlers(self.workers[worker]))
         return sorted({task for task, queue in names if queue and not task.startswith("celery.")})
 
     def stats(self, worker: str) -> Any:
@@ -70,7 +70,7 @@ class Inspection:
                 if queue and runs.started:
                     total[task] = total.get(task, 0) + runs.started
         pool = {"implementation": "quorate", "processes": list(node.worker_pids)}
-        return {"pid": node.pid, "uptime": node.uptime_s, "total": total, "pool": pool}
+        return {"pid": node.pid, "uptime": node.counters["uptime_s"], "total": total, "pool": pool}
 
     def active(self, worker: str) -> Any:
         tasks = (task for task in self._running if worker_name(task.node) == worker)
@@ -125,7 +125,7 @@ class Inspection:
     def _first_consumer(self, handler: str) -> str | None:
         """Return the worker under which a task that no worker holds is listed."""
         ended = handler_of(ENDED, split_handler(handler)[1])
-        return min((name for name, node in self.workers.items() if ended in node.handlers), default=None)
+        return min((name for name, node in self.workers.items() if ended in _handlers(node)), default=None)
 
     def _describe(self, worker: str, task: UnfinishedView) -> dict[str, Any]:
         """Describe a task as `Request.info` does. Only a plain JSON body is decoded."""
@@ -156,8 +156,12 @@ INSPECTIONS: Mapping[str, Callable[[Inspection, str], Any]] = {
 }
 
 
+def _handlers(node: NodeView) -> set[str]:
+    return set(node.handlers) - set(node.disconnected_handlers)
+
+
 def _queues(node: NodeView) -> list[str]:
-    return sorted(queue for task, queue in map(split_handler, node.handlers) if task == ENDED)
+    return sorted(queue for task, queue in map(split_handler, _handlers(node)) if task == ENDED)
 
 
 def _alias(task: UnfinishedView) -> str:

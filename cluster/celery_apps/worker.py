@@ -88,6 +88,12 @@ def _start_process(worker: Any) -> None:
     multiprocessing.util._run_after_forkers()  # type: ignore[attr-defined]  # resets Celery's connection pools
     _state._set_task_join_will_block(True)
     app.loader.init_worker_process()
+    # The node captures what tasks print, so only an application that reads this logger needs Celery's redirection.
+    readers = [
+        each for each in logging.getLogger("celery.redirected").handlers if type(each) is not logging.NullHandler
+    ]
+    if readers and app.conf.worker_redirect_stdouts:
+        app.log.redirect_stdouts(app.conf.worker_redirect_stdouts_level)
     for name, task in app.tasks.items():
         task.__trace__ = build_tracer(name, task, app.loader, worker.hostname, app=app)
     signals.worker_process_init.send(sender=None)

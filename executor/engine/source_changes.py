@@ -123,8 +123,13 @@ class SourceChanges:
 
     def statistics(self) -> list[SourceStatistics]:
         """Return the status of every source, with the errors of its workers that cannot start."""
+        with_slots = {pool.source for pool in self._scheduler.pools.values() if pool.slots}
         return [
-            replace(each, start_errors=tuple(filter(None, map(_error, self._pools(each.source)))))
+            replace(
+                each,
+                start_errors=tuple(filter(None, map(_error, self._pools(each.source)))),
+                is_disconnected=each.source.is_remote and each.source not in with_slots,
+            )
             for each in self._versions.statistics(self._table.handlers)
         ]
 

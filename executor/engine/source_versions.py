@@ -59,6 +59,7 @@ class SourceStatistics:
             rejected or rolled back.
         is_loading: Whether the newest version is still being loaded, or its workers are still starting.
         start_errors: A message for each type of worker of the current version that cannot start.
+        is_disconnected: Whether it is a source of remote workers, and none of them is connected.
     """
 
     source: Source
@@ -68,6 +69,7 @@ class SourceStatistics:
     newest: str = ""
     is_loading: bool = False
     start_errors: tuple[str, ...] = ()
+    is_disconnected: bool = False
 
 
 @dataclass(slots=True, kw_only=True)

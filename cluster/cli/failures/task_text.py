@@ -32,9 +32,9 @@ def options_text(description: TaskDescription | None) -> str:
 
 
 def label(handler: str, kind: str, description: TaskDescription | RunView | None) -> str:
-    """Return the handler's column of a table, such as "report large (acme) [invoice-7]"."""
+    """Return the handler's column of a table, such as "report large (acme)". An alias follows on a second line."""
     tenant, alias = description.tenant if description else "", getattr(description, "alias", "")
-    return " ".join(filter(None, (handler, kind, tenant and f"({tenant})", alias and f"[{alias}]")))
+    return " ".join(filter(None, (handler, kind, tenant and f"({tenant})"))) + (f"\n{alias}" if alias else "")
 
 
 @contextmanager

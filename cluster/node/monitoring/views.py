@@ -98,6 +98,7 @@ class NodeViews:
         if not why_not_ready and not ledger_stats.ready:
             has_leader = ledger_stats.leader is not None
             why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
+        sources = self.context.executor.sources()
         peers = []
         for peer in ledger_stats.peers:
             status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
@@ -107,7 +108,6 @@ class NodeViews:
             peer=settings.listen,
             api=settings.api,
             pid=os.getpid(),
-            uptime_s=int(time.monotonic() - self._started_at),
             version=metadata.version("quorate"),
             ready=not why_not_ready,
             why_not_ready=why_not_ready,
@@ -138,11 +138,8 @@ class NodeViews:
             drain=self.drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
             problems=(*_ledger_problems(self.context.ledger), *self.problems()),
-            start_errors=tuple(
-                f"{each.source.name}: {error}"
-                for each in self.context.executor.sources()
-                for error in each.start_errors
-            ),
+            start_errors=tuple(f"{each.source.name}: {error}" for each in sources for error in each.start_errors),
+            disconnected_handlers=tuple(name for each in sources if each.is_disconnected for name in each.handlers),
         )
 
     def _recent_loss_ms(self) -> int:

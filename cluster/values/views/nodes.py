@@ -122,7 +122,7 @@ class NodeView:
         upgrade_waits_for: The old or absent nodes that hold up an upgrade to 0.3.0 or 0.4.0. Later versions name none.
         problems: Its lasting problems with Kafka or its disk. Empty if it runs a version before 0.4.
         start_errors: For each type of worker that it cannot start, the handler source and the error.
-        uptime_s: The whole seconds since it started, or 0 if it runs a version before 0.6.
+        disconnected_handlers: Those of its handlers whose remote workers have all left. Empty before version 0.6.
     """
 
     name: str
@@ -151,7 +151,7 @@ class NodeView:
     upgrade_waits_for: tuple[str, ...] = ()
     problems: tuple[ProblemView, ...] = ()
     start_errors: tuple[str, ...] = ()
-    uptime_s: int = 0
+    disconnected_handlers: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import logging
 import os
 import signal
 import subprocess
@@ -65,6 +66,17 @@ signals.worker_process_init.connect(on_worker_signal)
 signals.worker_process_shutdown.connect(on_worker_signal)
 
 
+class PrintedLines(logging.Handler):
+    def emit(self, record):
+        note(f"printed {record.getMessage()}")
+
+
+@signals.celeryd_after_setup.connect
+def read_printed_lines(**_):
+    if os.environ.get("STORE_NODE") == "node3":
+        logging.getLogger("celery.redirected").addHandler(PrintedLines())
+
+
 @signals.worker_ready.connect
 def on_ready(sender, **_):
     if "STORE_NOTES" in os.environ:
@@ -82,6 +94,7 @@ def task(**options):
 
 @task()
 def add(a, b):
+    print("adding")
     return a + b
 
 
@@ -102,6 +115,7 @@ def on_error(request, error, traceback):
 
 @task()
 def render():
+    print("rendering")
     return os.environ["STORE_NODE"]
 
 

@@ -83,6 +83,13 @@ def test_a_task_runs_where_its_queue_is_consumed(cluster, store):
         store.describe.apply_async(exchange="media", routing_key="audio")
 
 
+def test_printed_lines_reach_the_tasks_output_and_a_handler_of_celerys_logger(cluster, store):
+    for result, line in ((store.add.delay(1, 1), "adding"), (store.render.delay(), "rendering")):
+        assert state_of(cluster, result) is TaskState.DONE
+        assert line in cluster.client.output(cluster.client.find_alias(result.id)).text
+    assert cluster.notes("printed rendering")
+
+
 def test_workflows_run_across_queues(cluster, store):
     header = group(store.add.s(1, 1), store.add.s(2, 2).set(queue="gpu"))
     assert outcome((chord(header, store.total.s()) | store.add.s(10)).delay()) == 16
@@ -190,6 +197,7 @@ def test_a_dead_task_is_found_and_retried_by_its_celery_id(cluster, store):
     for text in (shown, page):
         assert all(part in text for part in ("store.needs_file@celery", result.id, "'repair'", "***", "Traceback"))
         assert "hunter2" not in text
+    assert result.id in cluster.cli("dead", "list").stdout
     cluster.release("repair")
     assert cluster.cli("dead", "retry", result.id).returncode == 0
     until(lambda: store.app.AsyncResult(result.id).state == "SUCCESS", "the retry stores its result under the same ID")
@@ -317,6 +325,7 @@ def test_a_remote_worker_takes_waiting_tasks_in_fresh_forks_of_one_import(cluste
         assert [outcome(result) for result in held] == ["remote"] * 3
         cluster.noted("ready celery@remote")
     assert worker.returncode == 0
+    until(lambda: len(store.app.control.inspect().active_queues()["celery@node1"]) == 1, "its queue is not consumed")
     assert (len({one["pid"] for one in seen}), len({one["imported_by"] for one in seen})) == (4, 1)
     assert most_at_once(cluster, held) == 1
     for event in ("celeryd_init", "worker_init", "after_setup_logger", "celeryd_after_setup", "worker_shutdown"):
