@@ -23,7 +23,7 @@ from quorate.executor import Retry, TaskDied, TaskTimedOut, TimeLimitExceeded
 from quorate.executor.internal_api import ATTEMPTS_MAX, TimeLimit
 
 try:  # Celery's exception is defined by billiard, and applications import it from either
-    from billiard.exceptions import SoftTimeLimitExceeded as _SoftLimitBase  # type: ignore[import-untyped]
+    from billiard.exceptions import SoftTimeLimitExceeded as _SoftLimitBase
 except ImportError:
     _SoftLimitBase = Exception
 
