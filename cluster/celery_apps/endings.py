@@ -22,10 +22,13 @@ from quorate.executor.internal_api import ask
 def report_ending(queued: QueuedTask, key: int, message: Message, error: str) -> None:
     """Report a dead task as a lost worker. Without an `error`, report a task that was to be terminated."""
     client, task_id = queued.broker.client, message["headers"]["id"]
-    if error.startswith(RECORDED) or _state(queued, task_id) in (states.SUCCESS, states.REVOKED):
+    if error.startswith(RECORDED) or queued.state(task_id) in (states.SUCCESS, states.REVOKED):
         return
-    if client.find_alias(str(task_id)) not in (0, key):  # its retry was published, and has the ID now
-        return
+    # Another task with this ID is its retry, or else its predecessor, whose submit was repeated.
+    if (other := client.find_alias(str(task_id))) not in (0, key):
+        has_ended = client.status(other).state in (TaskState.DONE, TaskState.DEAD)
+        if not has_ended or queued.state(task_id) in states.READY_STATES:
+            return
     if not error and client.status(key).state is not TaskState.CANCELLED:
         return
     request = queued.request(message)
@@ -59,17 +62,11 @@ class TaskCheck:
         queued, task = self.queued, self.queued.task
         request = queued.request(unpack(celery_message))
         result = ask(self.check, context, request.args, request.kwargs)
-        if result.answer is Answer.DONE and _state(queued, request.id) != states.SUCCESS:
+        if result.answer is Answer.DONE and queued.state(request.id) != states.SUCCESS:
             with _replaced(task, run=lambda *args, **kwargs: None):
                 trace = build_tracer(task.name, task, hostname=request.hostname, app=queued.worker.app)
                 trace(request.id, request.args, request.kwargs, vars(request._context))
         return result
-
-
-def _state(queued: QueuedTask, task_id: str) -> str | None:
-    """Return the task's state, or None if the application has no result backend."""
-    backend = queued.task.backend
-    return str(backend.get_state(task_id)) if hasattr(backend, "_get_task_meta_for") else None
 
 
 @contextmanager

@@ -23,6 +23,7 @@ Message = dict[str, Any]  # as Kombu's virtual transports have it, with "body", 
 Packed = list[Any]  # a message's JSON text without its body, and the body
 
 OPTIONS = "quorate"  # the option of a Celery task, or of one call, that holds Quorate's own options
+IS_DUPLICATE = "quorate_is_duplicate"  # the property of a message that only tells Celery that its ID will not run
 ENDED = "celery.ended"  # on each queue, the handler that tells Celery of a task that has ended without its knowledge
 REVOCATION = "celery.revocation"  # the handler of the tasks whose idempotency keys record revocations
 
@@ -86,6 +87,12 @@ def task_of(queue: str, message: Message, priority: str = "normal") -> NewTask:
         **{"priority": priority, **options},
     )
     return replace(task, awaits_handler=True)
+
+
+def as_duplicate(message: Message) -> Message:
+    """Return a message that is due at once, and that a worker discards as revoked."""
+    properties = {**message["properties"], OPTIONS: None, IS_DUPLICATE: True}
+    return {**message, "headers": {**message["headers"], "eta": None}, "properties": properties}
 
 
 def priority_of(number: int, default: int | None, *, is_zero_highest: bool) -> str:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any, NoReturn
 
 import kombu
-from celery import signals
+from celery import signals, states
 from celery.exceptions import Ignore, Retry
 from celery.utils.imports import symbol_by_name
 from celery.worker import state
@@ -19,6 +19,7 @@ from kombu.serialization import prepare_accept_content
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.messages import (
     INHERITED_OPTIONS,
+    IS_DUPLICATE,
     OPTIONS,
     Message,
     handler_of,
@@ -33,6 +34,7 @@ from quorate.executor.internal_api import ForeignError, TaskExpired, TaskHandedB
 
 # Starts the error of a dead task whose failure Celery has handled already.
 RECORDED = "FAILURE: "
+REFUSED_PAUSE_S = 1.0  # between calls that the cluster refuses
 
 _log = logging.getLogger(__name__)
 
@@ -64,6 +66,11 @@ class QueuedTask:
         request_class = symbol_by_name(self.task.Request)
         return request_class(received, on_reject=on_reject, app=app, hostname=self.worker.hostname, task=self.task)
 
+    def state(self, task_id: str) -> str | None:
+        """Return a call's state, or None if the application has no result backend."""
+        backend = self.task.backend
+        return str(backend.get_state(task_id)) if hasattr(backend, "_get_task_meta_for") else None
+
 
 class TaskRun:
     """One run of a message. It is also the pool of its `Request`, which runs the task in this process."""
@@ -79,7 +86,10 @@ class TaskRun:
 
     def run(self) -> None:
         """Run the task unless it is revoked or expired. Raise unless it is done."""
-        is_revoked, request = self._is_revoked(), self._decode()
+        is_duplicate = self._message["properties"].get(IS_DUPLICATE)
+        if is_duplicate and self._queued.state(self._message["headers"]["id"]) in states.READY_STATES:
+            return  # the original had the same ID, and keeps its result
+        is_revoked, request = is_duplicate or self._is_revoked(), self._decode()
         if is_revoked:
             state.revoked.add(request.id)
         try:
@@ -106,6 +116,10 @@ class TaskRun:
             return any(map(self._queued.broker.client.find_unique, revocations_of(self._message)))
         except Unavailable as error:
             _log.warning("task %d was not started, because it may be revoked: %s", self._context.key, error)
+            raise TaskHandedBack(str(error)) from None
+        except Refused as error:
+            _log.error("task %d was not started, because this worker needs an API token: %s", self._context.key, error)
+            time.sleep(REFUSED_PAUSE_S)
             raise TaskHandedBack(str(error)) from None
 
     def _decode(self) -> Any:

@@ -21,7 +21,7 @@ from kombu.transport import virtual
 
 from quorate.cluster.celery_apps import control
 from quorate.cluster.celery_apps.broker import SCHEME, Broker
-from quorate.cluster.celery_apps.messages import OPTIONS, Message, priority_of, task_of
+from quorate.cluster.celery_apps.messages import Message, as_duplicate, priority_of, task_of
 from quorate.cluster.values.errors import Exhausted, Refused, Unavailable
 
 PIDBOX = ".pidbox"  # ends the names of the control exchange and of its reply queues
@@ -77,10 +77,10 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         broker = self.connection.broker
         number, default = int(message["properties"]["priority"] or 0), current_app.conf.task_default_priority
         priority = priority_of(number, default, is_zero_highest=broker.is_zero_highest)
-        if not broker.client.submit_call(task_of(queue, message, priority)).is_new:
+        task = task_of(queue, message, priority)
+        if not broker.client.submit_call(task).is_new and not broker.client.find_alias(task.alias):
             # The duplicate has a Celery ID of its own, for which a caller or a chord may wait.
-            control.revoke(broker, message["headers"]["id"])
-            self._put(queue, {**message, "properties": {**message["properties"], OPTIONS: None}})
+            broker.client.submit_call(task_of(queue, as_duplicate(message), priority))
 
     def _answer(self, message: Message) -> None:
         """Carry out a control command, and queue the replies in the serializer that the application has used."""

@@ -11,6 +11,7 @@ import multiprocessing.util
 import os
 import signal
 import sys
+import time
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
@@ -118,7 +119,7 @@ def _fork_lifecycle(worker: Any, broker: Broker) -> None:
         parent = os.getppid()
         multiprocessing.util._run_after_forkers()  # type: ignore[attr-defined]
         while os.getppid() == parent and not signal.sigpending() and not _is_reachable(broker):
-            pass
+            time.sleep(0.2)
         signals.worker_ready.send(sender=worker.consumer)
         while os.getppid() == parent and not signal.sigtimedwait([signal.SIGUSR2], 60):
             pass

@@ -276,7 +276,7 @@ class MemoryCluster(MemoryQueues):
     def _submit(self, task: NewTask) -> Submitted:
         """Submit one task, and add it to `submitted` if it is new or has replaced the arguments of a debounced task."""
         answer = self.tasks.submit(task)
-        if answer.error is None and task.alias:
+        if answer.error is None and task.alias and not (task.unique and answer.was_bound):
             self.tasks.aliases[task.alias] = answer.key
         if answer.error is None and (task.debounce_key or answer.key not in self._submitted):
             self._submitted[answer.key] = _submitted_task(task, answer.key, *self._arguments_of(task))

@@ -13,9 +13,10 @@ from rich.console import Console
 from rich.progress import BarColumn, Progress, TextColumn
 
 from quorate.cluster.cli.outcome import local_time
-from quorate.cluster.values.task import CELERY_MESSAGE, TaskDescription
+from quorate.cluster.client.submitting.json_tasks import visible_arguments
+from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import DeadView, DoubtView, ExplainView, RunView, UnfinishedView
-from quorate.executor import PayloadError, decode_arguments
+from quorate.executor import PayloadError
 
 ARGS_HELP = "Arguments for the handler: a JSON list (positional) or object (keyword)."
 ArgsOption = Annotated[str, typer.Option("--args", help=ARGS_HELP)]
@@ -53,7 +54,7 @@ def decoded_arguments(encoded: bytes | None) -> Any:
     if encoded is None:
         return None
     try:
-        args, kwargs = decode_arguments(encoded)
+        args, kwargs = visible_arguments(encoded)
     except PayloadError as unreadable:
         return f"unreadable: {unreadable}"
-    return {"args": list(args), "kwargs": {name: value for name, value in kwargs.items() if name != CELERY_MESSAGE}}
+    return {"args": args, "kwargs": kwargs}

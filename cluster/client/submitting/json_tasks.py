@@ -44,13 +44,25 @@ def parse_arguments(text: str, name: str = "--args") -> list[object] | dict[str,
     return value
 
 
+def visible_arguments(arguments: bytes) -> tuple[list[Any], dict[str, Any]]:
+    """Decode arguments for operators, without a Celery message, whose sender may have masked them.
+
+    An `on_dead` hook has its task's keyword arguments as a positional one. Raises `PayloadError`.
+    """
+
+    def visible(value: Any) -> Any:
+        return {name: each for name, each in value.items() if name != CELERY_MESSAGE} if type(value) is dict else value
+
+    args, kwargs = decode_arguments(arguments)
+    return list(map(visible, args)), visible(kwargs)
+
+
 def call_text(arguments: bytes) -> str:
     """Format encoded arguments as in a call with JSON values, such as `1, to="a"`."""
     try:
-        args, kwargs = decode_arguments(arguments)
+        args, kwargs = visible_arguments(arguments)
     except PayloadError as error:
         return f"(unreadable: {error})"
-    kwargs.pop(CELERY_MESSAGE, None)
     text = partial(json.dumps, default=str, ensure_ascii=False)
     return ", ".join([*map(text, args), *(f"{name}={text(value)}" for name, value in kwargs.items())])
 

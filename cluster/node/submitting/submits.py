@@ -171,11 +171,14 @@ class Submits:
     def _with_aliases(
         self, tasks: Sequence[NewTask], answers: list[Submitted], now_ms: float, deadline: float
     ) -> list[Submitted]:
-        """Assign the aliases of the stored tasks. If that fails, their submits count as failed, and are repeated."""
+        """Assign the aliases of the stored tasks. If that fails, their submits count as failed, and are repeated.
+
+        A duplicate of another task was not stored, so its alias names nothing.
+        """
         rows = {
             index: AliasRow(task.alias, answer.key, times_of(task, now_ms)[0] or int(now_ms))
             for index, (task, answer) in enumerate(zip(tasks, answers, strict=True))
-            if task.alias and answer.error is None
+            if task.alias and answer.error is None and not (task.unique and answer.was_bound)
         }
         if why := assign_aliases(self._ledger, list(rows.values()), deadline):
             for index, row in rows.items():

@@ -460,6 +460,9 @@ def test_an_alias_names_its_latest_task_and_the_retry_of_a_dead_one(client: Clie
     (retried,) = [one for page in client.settle_dead("retry", DeadFilter(keys=(dead.key,))) for one in page.tasks]
     assert client.find_alias("invoice-7") == retried.new_key
     client.wait([retried.new_key], WITHIN_S)
+    original, _ = (client.options(alias=alias, unique="once").submit("contract_nothing") for alias in "ab")
+    assert (client.find_alias("a"), client.find_alias("b")) == (original.key, 0)
+    original.wait(WITHIN_S)
     with pytest.raises(Refused, match="the alias has 256 characters"):
         client.options(alias="x" * 256).submit("contract_nothing")
 

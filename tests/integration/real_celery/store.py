@@ -33,7 +33,7 @@ def note(event, task_id="", **details):
     if "STORE_NOTES" in os.environ:
         line = {"event": event, "id": task_id, "node": os.environ["STORE_NODE"], "at": time.time(), **details}
         with open(os.environ["STORE_NOTES"], "a") as notes:
-            notes.write(json.dumps(line) + "\n")
+            notes.write(json.dumps({"pid": os.getpid(), **line}) + "\n")
 
 
 def wait_for_file(name):

@@ -8,7 +8,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -23,6 +23,7 @@ from tests.waiting import until
 APP = "tests.integration.real_celery.store"
 ROOT = Path(__file__).parents[3]
 TOKEN = "a-token-for-the-remote-worker"
+API_TOKEN = "a-token-for-the-application"
 
 
 @dataclass
@@ -101,3 +102,25 @@ def running(folder: Path, kafka: str, app) -> Iterator[StoreCluster]:
         environment = shared | {"CELERY_BROKER_URL": app.conf.broker_url}
         client = stack.enter_context(Client(addresses))
         yield StoreCluster(folder, local, client, environment, f"127.0.0.1:{workers_port}", nodes[0]["web"])
+
+
+@contextmanager
+def secured(like: StoreCluster, folder: Path, kafka: str) -> Iterator[StoreCluster]:
+    """Run one node that requires API tokens and has no Celery tasks of its own. It shares the result backend."""
+    (folder / "tokens").write_text(f"submit shop {API_TOKEN}\n")
+    (folder / "notes").touch()
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    variables = {
+        "QUORATE_API_TOKENS": str(folder / "tokens"),
+        "QUORATE_WORKERS_LISTEN": address,
+        "QUORATE_WORKERS_TOKEN": TOKEN,
+    }
+    local = LocalCluster(folder / "cluster", 1, kafka=kafka, prefix=new_prefix(), environment=lambda _: variables)
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("QUORATE_TOKEN", API_TOKEN)
+            (node,) = local.up()["nodes"]
+        own = {"CELERY_BROKER_URL": f"quorate://{node['api']}", "STORE_NOTES": str(folder / "notes")}
+        yield replace(like, folder=folder, local=local, environment=like.environment | own, workers_address=address)
+    finally:
+        local.down()

@@ -5,10 +5,12 @@ from __future__ import annotations
 import importlib
 import json
 import os
+import signal
 import subprocess
 import sys
 import urllib.request
 from datetime import datetime
+from functools import partial
 
 import kombu
 import psutil
@@ -19,7 +21,7 @@ from kombu.exceptions import ContentDisallowed, OperationalError
 
 from quorate import DeadFilter, Refused, TaskState
 from quorate.cluster.local.free_ports import free_ports
-from tests.integration.real_celery.store_cluster import APP, running
+from tests.integration.real_celery.store_cluster import API_TOKEN, APP, running, secured
 from tests.waiting import WITHIN_S, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
@@ -151,10 +153,25 @@ def test_an_ordered_task_keeps_its_position_while_it_retries(cluster, store):
     assert "give the task acks_late=True" in dead_error(cluster, store.flaky.apply_async(**ordered))
 
 
-def test_a_duplicate_of_a_unique_call_is_revoked(cluster, store):
-    first, second = (store.add.apply_async([1, 2], quorate={"unique": "sum"}) for _ in range(2))
+def test_a_duplicate_of_a_unique_call_is_revoked_at_once_and_leaves_the_original_alone(cluster, store):
+    call = partial(store.add.apply_async, [1, 2], countdown=86_400, quorate={"unique": "sum"})
+    first = call()
+    key = cluster.client.find_alias(first.id)
+    call(task_id=first.id)
+    assert isinstance(outcome(call()), TaskRevokedError)
+    assert (cluster.client.find_alias(first.id), first.state) == (key, "PENDING")
+    assert cluster.client.status(key).state is TaskState.DELAYED
+    cluster.client.run_now([key])
     assert outcome(first) == 3
-    assert isinstance(outcome(second), TaskRevokedError)
+
+
+def test_a_lost_worker_is_reported_although_its_id_names_a_task_that_has_ended(cluster, store):
+    result = store.held.apply_async(["never"])
+    [started] = cluster.noted("started", result.id)
+    other = cluster.client.options(alias=result.id).submit("celery.revocation")
+    other.wait(WITHIN_S)
+    os.kill(started["pid"], signal.SIGKILL)
+    assert isinstance(outcome(result), WorkerLostError)
 
 
 def test_reject_requeues_or_dead_letters(cluster, store):
@@ -332,6 +349,18 @@ def test_a_remote_worker_takes_waiting_tasks_in_fresh_forks_of_one_import(cluste
         assert [one["node"] for one in cluster.notes(event)].count("remote") == 1, event
     for event in ("worker_process_init", "worker_process_shutdown"):
         assert [one["node"] for one in cluster.notes(event)].count("remote") >= 4, event
+
+
+def test_a_worker_without_an_api_token_leaves_its_tasks_to_one_that_has_it(cluster, store, kafka, tmp_path, capfd):
+    with secured(cluster, tmp_path, kafka) as other:
+        url = other.environment["CELERY_BROKER_URL"]
+        with store.app.connection_for_write(url, transport_options={"token": API_TOKEN}) as connection:
+            result = store.add.apply_async([1, 2], connection=connection)
+        with other.remote_worker("celery"):
+            until(lambda: "needs an API token" in capfd.readouterr().err, "the worker names the cause")
+        assert result.state == "PENDING"
+        with other.remote_worker("celery", QUORATE_TOKEN=API_TOKEN):
+            assert outcome(result) == 3
 
 
 def test_worker_ready_is_sent_once_for_each_node_and_may_publish(cluster):

@@ -9,7 +9,10 @@ import pytest
 
 from quorate import SettingsError
 from quorate.cluster.celery_apps.broker import Broker
-from quorate.cluster.celery_apps.messages import pack, priority_of, unpack
+from quorate.cluster.celery_apps.messages import pack, priority_of, task_of, unpack
+from quorate.cluster.cli.failures.task_text import decoded_arguments
+from quorate.cluster.client.submitting.json_tasks import call_text
+from quorate.executor import decode_arguments, encode_arguments
 
 pytestmark = pytest.mark.unit
 
@@ -51,3 +54,12 @@ def test_credentials_in_the_url_are_refused_and_never_shown():
     with pytest.raises(SettingsError, match="set QUORATE_TOKEN") as raised:
         connection.connect()
     assert "secret" not in f"{raised.value} {connection.as_uri()} {connection!r}"
+
+
+def test_operators_see_only_the_descriptions_of_a_task_and_of_its_dead_letter_hook():
+    headers = {"task": "log_in", "id": "7", "argsrepr": "(***)"}
+    arguments = task_of("celery", {"body": '[["hunter2"], {}, {}]', "headers": headers, "properties": {}}).arguments
+    for each in (arguments, encode_arguments([1, *decode_arguments(arguments), "an error"], {})):
+        for shown in (call_text(each), str(decoded_arguments(each))):
+            assert "(***)" in shown
+            assert "hunter2" not in shown
