@@ -87,6 +87,7 @@ NOT_SIMULATED = {
     "parameters": "tests/integration/dispatch covers nodes whose versions of a handler differ",
     "source": "`Scenario.remote` makes workers remote, and tests/contracts covers the other kinds",
     "unique_for_s": "it acts before a task is stored",
+    "alias": "dispatch does not read it, and `quorate chaos` submits and finds aliases",
 }
 
 
