@@ -35,6 +35,15 @@ def _require_ready(sandbox: Sandbox) -> None:
         raise TargetUnavailable(f"{', '.join(unready)} has not recovered from the previous fault")
 
 
+def kill_frozen(processes: Sequence[psutil.Process]) -> None:
+    """Kill stopped processes, listed with parents first, so that none runs again.
+
+    Children go first, because the kernel resumes a stopped process group when its parent exits.
+    """
+    for process in reversed(processes):
+        send_signal(process, signal.SIGKILL)
+
+
 @dataclass(frozen=True, kw_only=True)
 class SilenceMachine(Fault):
     """Makes a node and its workers silent for peers, Kafka and clients, and restarts it as after a power failure."""
@@ -57,8 +66,7 @@ class SilenceMachine(Fault):
     def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         if not self._frozen:
             return
-        for process in self._frozen:
-            send_signal(process, signal.SIGKILL)
+        kill_frozen(self._frozen)
         await_exits(self._frozen, LEDGER_TIMEOUT_S)
         self._frozen.clear()
         sandbox.kill(names)
