@@ -39,7 +39,7 @@ ALTERNATIVES = {
     "add_consumer": "start a node or a worker with --celery-queues",
     "pool_restart": "use `quorate handlers reload`",
     "shutdown": "use `quorate drain`, or send the node SIGTERM",
-    **dict.fromkeys(("pool_grow", "pool_shrink", "autoscale"), "use `quorate limit set`; pools adapt by themselves"),
+    **dict.fromkeys(("pool_grow", "pool_shrink", "autoscale"), "use `quorate limit set` to cap concurrency"),
     **dict.fromkeys(("enable_events", "disable_events", "heartbeat"), "use `quorate top` or the web UI"),
     "revoked": "use `quorate status ID`",
 }
