@@ -1,8 +1,8 @@
 """Notices that Kafka has deleted unfinished tasks, and records that in the owner topic (`deletion_record.py`).
 
-An *audit* compares the first offset of each task and delay partition with its committed offset. A voter audits
-periodically, and once before it reads any task, because reading moves the committed offset past the deleted records.
-A running node moves it too, so the task topic is also compared with the commits that the previous audit saw.
+An *audit* compares the first offset of each task and delay partition with its committed offset (`deleted_offsets.py`).
+A voter audits periodically, and once before it reads any task, because reading moves the committed offset past the
+deleted records.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.partition_bounds import BoundsReader, stamped_commits
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.topics.deleted_offsets import DeletedOffsets
 from quorate.cluster.kafka.topics.heartbeat import PARTITION
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -39,7 +40,6 @@ from quorate.cluster.values.views import ProblemView
 from quorate.consensus import KeyService
 
 AUDIT_EVERY_S = 30.0
-COMPARABLE_S = 300.0  # an earlier audit is used for this long, which is half the time that nodes keep finished records
 REQUEST_TIMEOUT_S = 5.0
 FIRST_TRIES = 2
 IDENTITY_POLL_S = 0.05
@@ -74,9 +74,8 @@ class DeletionAudit:
         self._unwritten: list[Deletion] = []
         self._read_up_to = 0  # in the owner topic
         self._identities = watch.identities
-        # As of the last audit, each partition's committed offset, or its first offset if it had no commit.
-        self._finished_below: dict[PartitionId, int] = {}
-        self._audited_at, self._due_at, self._lock = -math.inf, math.inf, threading.Lock()
+        self._offsets = DeletedOffsets(self._tasks)
+        self._due_at, self._lock = math.inf, threading.Lock()
 
     def audit_before_reading(self) -> None:
         """Make the first audit. The node goes on if that fails, because running tasks matters more."""
@@ -121,12 +120,12 @@ class DeletionAudit:
     def _audit(self) -> None:
         started_at = time.monotonic()
         if (identities := self._watch.identities) != self._identities:  # a topic may have been replaced
-            self._identities, self._finished_below, self._read_up_to = identities, {}, 0
+            self._identities, self._read_up_to = identities, 0
+        self._offsets.follow(identities)
         # The commits of a topic without a known identity may be those of an earlier topic.
         bounds = {one: span for one, span in self._bounds.read(REQUEST_TIMEOUT_S).items() if one[0] in identities}
         owner_records = bounds.pop((self._owner_topic, PARTITION), None)  # an ACL may hide the topic
-        found = self._find(bounds) if self._node in self._ledger.members() else []
-        self._audited_at = started_at
+        found = self._find(bounds, started_at) if self._node in self._ledger.members() else []
         if owner_records is not None and owner_records.stop != self._read_up_to:
             with suppress(Unavailable):
                 self._read_records()
@@ -139,29 +138,18 @@ class DeletionAudit:
             if self._producer.produce_many([record], timeout_s=REQUEST_TIMEOUT_S, partition=PARTITION) == [None]:
                 self._unwritten = []
 
-    def _find(self, bounds: dict[PartitionId, Span]) -> list[Deletion]:
+    def _find(self, bounds: dict[PartitionId, Span], started_at: float) -> list[Deletion]:
         """Return the uncommitted offsets below `bounds`, which must have been read before the commits are."""
-        before = self._finished_below if time.monotonic() < self._audited_at + COMPARABLE_S else {}
-        # A partition that was committed up to its end needs no request. An idle cluster thus opens no client.
-        active = [one for one, span in bounds.items() if span.stop != before.get(one, 0)]
+        active = self._offsets.needing_commits(bounds, started_at)
         stamps = {topic: identity.stamp for topic, identity in self._identities.items()}
         commits: dict[PartitionId, int] = {}
         for group in {self._groups[topic] for topic, _ in active}:
             partitions = [one for one in active if self._groups[one[0]] == group]
             commits |= stamped_commits(self._kafka, group, partitions, stamps, REQUEST_TIMEOUT_S)
-        found, finished_below = [], {one: span.stop for one, span in bounds.items()}
-        for one in active:
-            (topic, number), begin = one, bounds[one].first
-            # Without a commit, which Kafka may have expired, only a change since the last audit shows a deletion.
-            first = commits.get(one, before.get(one, begin))
-            finished_below[one] = commits.get(one, begin)
-            if topic == self._tasks:  # before version 0.6, nodes delete the finished records of a tier immediately
-                first = min(first, before.get(one, first))
-            if first < begin:
-                stamp, keys_below = stamps.get(topic) or 0, self._ledger.high_water()
-                found.append(Deletion(topic, number, stamp, first, begin, wall_clock_ms(), keys_below))
-        self._finished_below = finished_below
-        return found
+        return [
+            Deletion(topic, number, stamps.get(topic) or 0, *span, wall_clock_ms(), self._ledger.high_water())
+            for (topic, number), span in self._offsets.find(bounds, commits, started_at).items()
+        ]
 
     def _read_records(self) -> None:
         with TopicSlice(self._kafka, self._owner_topic, timeout_s=REQUEST_TIMEOUT_S) as topic:

@@ -71,6 +71,7 @@ CORES = (
     "cluster/node/permits/",
     *(f"cluster/node/{folder}/{name}.py" for folder, names in NODE_CORES.items() for name in names.split()),
     "cluster/kafka/topics/completed_records.py",
+    "cluster/kafka/topics/deleted_offsets.py",
     "cluster/kafka/topics/topic_rules.py",
     "cluster/kafka/consuming/offset_window.py",
     "cluster/kafka/writing/partitioner.py",

@@ -1,0 +1,56 @@
+"""Finds the offsets that Kafka has deleted before they were committed, from the bounds and commits of partitions.
+
+An *audit* reads the bounds and then the commits. A running node moves the commit past deleted records, so the task
+topic is also compared with the commits that the previous audit saw.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+
+from quorate.cluster.values.log.records import PartitionId, Span
+
+COMPARABLE_S = 300.0  # an earlier audit is used for this long, which is half the time that nodes keep finished records
+
+
+class DeletedOffsets:
+    """Remembers the commits of earlier audits. Each audit calls `follow`, `needing_commits` and `find`, in that order."""
+
+    def __init__(self, tasks_topic: str) -> None:
+        self._tasks = tasks_topic
+        self._identities: Mapping[str, object] = {}
+        # As of the last audit, each partition's committed offset, or its first offset if it had no commit.
+        self._finished_below: dict[PartitionId, int] = {}
+        self._audited_at = -math.inf
+
+    def follow(self, identities: Mapping[str, object]) -> None:
+        """Note the topics' identities, and forget the commits if a topic may have been replaced."""
+        if identities != self._identities:
+            self._identities, self._finished_below = identities, {}
+
+    def needing_commits(self, bounds: Mapping[PartitionId, Span], now: float) -> list[PartitionId]:
+        """Return the partitions that were not already committed up to their end. An idle cluster has none."""
+        before = self._finished_before(now)
+        return [one for one, span in bounds.items() if span.stop != before.get(one, 0)]
+
+    def find(
+        self, bounds: Mapping[PartitionId, Span], commits: Mapping[PartitionId, int], now: float
+    ) -> dict[PartitionId, Span]:
+        """Return the uncommitted offsets below `bounds`. `now` is the time at which the audit started."""
+        before = self._finished_before(now)
+        found, finished_below = {}, {one: span.stop for one, span in bounds.items()}
+        for one in self.needing_commits(bounds, now):
+            begin = bounds[one].first
+            # Without a commit, which Kafka may have expired, only a change since the last audit shows a deletion.
+            first = commits.get(one, before.get(one, begin))
+            finished_below[one] = commits.get(one, begin)
+            if one[0] == self._tasks:  # before version 0.6, nodes delete the finished records of a tier immediately
+                first = min(first, before.get(one, first))
+            if first < begin:
+                found[one] = Span(first, begin)
+        self._finished_below, self._audited_at = finished_below, now
+        return found
+
+    def _finished_before(self, now: float) -> Mapping[PartitionId, int]:
+        return self._finished_below if now < self._audited_at + COMPARABLE_S else {}
