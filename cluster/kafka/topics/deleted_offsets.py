@@ -1,12 +1,13 @@
 """Finds the offsets that Kafka has deleted before they were committed, from the bounds and commits of partitions.
 
 An *audit* reads the bounds and then the commits. A running node moves the commit past deleted records, so the task
-topic is also compared with the commits that the previous audit saw.
+topic is also compared with the commits that earlier audits saw. The last audit is not enough: if records were deleted
+between its two readings, its commits may already lie past them.
 """
 
 from __future__ import annotations
 
-import math
+from collections import deque
 from collections.abc import Mapping
 
 from quorate.cluster.values.log.records import PartitionId, Span
@@ -20,14 +21,16 @@ class DeletedOffsets:
     def __init__(self, tasks_topic: str) -> None:
         self._tasks = tasks_topic
         self._identities: Mapping[str, object] = {}
-        # As of the last audit, each partition's committed offset, or its first offset if it had no commit.
-        self._finished_below: dict[PartitionId, int] = {}
-        self._audited_at = -math.inf
+        # The time of each audit, and each partition's committed offset then, or its first offset if it had no commit.
+        self._audits: deque[tuple[float, dict[PartitionId, int]]] = deque(maxlen=2)
 
     def follow(self, identities: Mapping[str, object]) -> None:
-        """Note the topics' identities, and forget the commits if a topic may have been replaced."""
-        if identities != self._identities:
-            self._identities, self._finished_below = identities, {}
+        """Note the topics' identities, and forget the commits of each topic that may have been replaced."""
+        changed = {topic for topic, old in self._identities.items() if identities.get(topic) != old}
+        self._identities = identities
+        for _, finished_below in self._audits:
+            for one in [one for one in finished_below if one[0] in changed]:
+                del finished_below[one]
 
     def needing_commits(self, bounds: Mapping[PartitionId, Span], now: float) -> list[PartitionId]:
         """Return the partitions that were not already committed up to their end. An idle cluster has none."""
@@ -42,15 +45,20 @@ class DeletedOffsets:
         found, finished_below = {}, {one: span.stop for one, span in bounds.items()}
         for one in self.needing_commits(bounds, now):
             begin = bounds[one].first
-            # Without a commit, which Kafka may have expired, only a change since the last audit shows a deletion.
+            # Without a commit, which Kafka may have expired, only a change since earlier audits shows a deletion.
             first = commits.get(one, before.get(one, begin))
             finished_below[one] = commits.get(one, begin)
             if one[0] == self._tasks:  # before version 0.6, nodes delete the finished records of a tier immediately
                 first = min(first, before.get(one, first))
             if first < begin:
                 found[one] = Span(first, begin)
-        self._finished_below, self._audited_at = finished_below, now
+        self._audits.append((now, finished_below))
         return found
 
     def _finished_before(self, now: float) -> Mapping[PartitionId, int]:
-        return self._finished_below if now < self._audited_at + COMPARABLE_S else {}
+        """Return the lowest offset that the comparable audits recorded for each partition."""
+        lowest: dict[PartitionId, int] = {}
+        for audited_at, finished_below in self._audits:
+            if now < audited_at + COMPARABLE_S:
+                lowest |= {one: min(offset, lowest.get(one, offset)) for one, offset in finished_below.items()}
+        return lowest

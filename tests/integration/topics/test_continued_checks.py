@@ -14,7 +14,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.node.node import Node
 from quorate.cluster.node.topics import deletion_audit, topic_review
-from quorate.cluster.values.log.topics import delay_topics, history_topic, results_topic, tasks_topic
+from quorate.cluster.values.log.topics import delay_group, delay_topics, history_topic, results_topic, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
 from tests.deleted_records import delete_below
 from tests.integration.topics.test_refused_writes import alter
@@ -113,6 +113,8 @@ def test_queued_and_delayed_tasks_that_are_deleted_under_a_running_node_are_repo
 ) -> None:
     monkeypatch.setattr(deletion_audit, "AUDIT_EVERY_S", 0.5)
     node = start()
+    # A deletion from a delay topic is not noticed if the node's first commit comes after it.
+    await_commits(kafka, delay_group(topic_prefix), list(delay_topics(topic_prefix)))
     submit_paused(node, 3)
     [answer] = node.submit([new_task("doubled", [1], delay_s=86_400.0)], timeout_s=WITHIN_S)
     assert (answer.error, problems(node, "TASKS_DELETED")) == (None, [])
