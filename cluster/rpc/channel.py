@@ -26,6 +26,7 @@ import grpc.aio
 from quorate.cluster.rpc.caller_errors import TimedOut, error_of, may_be_tls_failure, timed_out
 from quorate.cluster.rpc.connections import PROBE, Connections, tls_problem
 from quorate.cluster.rpc.liveness import LONG_REQUEST_S, Fallback, Liveness
+from quorate.cluster.rpc.probe_threads import start_probe_thread
 from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.values.errors import QuorateError, Unavailable
 
@@ -97,7 +98,7 @@ class Channels:
             finally:
                 probe.set_result(failure)
 
-        threading.Thread(target=send, name="quorate-probe", daemon=True).start()
+        start_probe_thread(send, self._connections.interrupt_probes)
         return probe
 
     def _call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None) -> Any:

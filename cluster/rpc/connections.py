@@ -34,6 +34,7 @@ class _Connection:
     channel: Any
     stub: Any
     calls: int = 0  # in progress
+    probes: int = 0  # among those calls
 
 
 class Connections:
@@ -56,6 +57,7 @@ class Connections:
                 self._by_address[address] = self._connect(address)
             connection = self._by_address[address]
             connection.calls += 1
+            connection.probes += name == PROBE
         has_failed = False
         try:
             yield connection.channel.unary_unary(HEALTH_CHECK) if name == PROBE else getattr(connection.stub, name)
@@ -65,6 +67,7 @@ class Connections:
         finally:
             with self._lock:
                 connection.calls -= 1
+                connection.probes -= name == PROBE
                 if has_failed and self._by_address.get(address) is connection:
                     self._replaced.add(self._by_address.pop(address))
                 self._close_unused()
@@ -75,6 +78,15 @@ class Connections:
             if timeout_s >= SUSPECT_AFTER_S and address in self._by_address:
                 self._replaced.add(self._by_address.pop(address))
                 self._close_unused()
+
+    def interrupt_probes(self) -> None:
+        """Close the channels on which only probes are in progress, which makes those fail."""
+        with self._lock:
+            probing = {one for one in (*self._by_address.values(), *self._replaced) if 0 < one.probes == one.calls}
+            self._by_address = {address: one for address, one in self._by_address.items() if one not in probing}
+            self._replaced -= probing
+            for connection in probing:
+                self._discard(connection.channel)
 
     def _close_unused(self) -> None:
         for connection in [connection for connection in self._replaced if not connection.calls]:

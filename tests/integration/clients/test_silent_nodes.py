@@ -152,7 +152,10 @@ client.delayed()
 def test_a_process_can_fork_while_a_silent_node_is_being_probed(machines):
     machines[0].die()
     program = PROGRAM.format(timeout_s=BELOW_SCAN_TIMEOUT_S)
-    subprocess.run([sys.executable, "-c", program, addresses(machines)], check=True, timeout=WITHIN_S)
+    command = [sys.executable, "-c", program, addresses(machines)]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=WITHIN_S)
+    assert done.returncode == 0, done.stderr
+    assert "skipping fork() handlers" not in done.stderr  # without them, about one child in 100 crashes
 
 
 def test_a_client_under_gevent_skips_a_silent_node(machines):
