@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 
 END_WITHIN_S = 5.0
-REPEAT_S = 0.01  # an interrupt is repeated, because it has no effect before the thread's call has begun
+INTERRUPT_EVERY_S = 0.01  # a thread that has not yet sent its probe misses the first interrupt
 
 _interrupts: dict[threading.Thread, Callable[[], None]] = {}
 
@@ -36,7 +36,7 @@ def _end_probes() -> None:
     for thread, interrupt in _interrupts.copy().items():
         while thread.is_alive() and time.monotonic() < deadline:
             interrupt()
-            thread.join(REPEAT_S)
+            thread.join(INTERRUPT_EVERY_S)
 
 
 if hasattr(os, "register_at_fork"):  # Windows does not fork
