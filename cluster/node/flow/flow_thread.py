@@ -291,7 +291,8 @@ class FlowThread:
                 tasks.ended(item, now)
             case CostCorrections(costs=costs):
                 for key, cost in costs:
-                    self._permits.correct(key, cost, may_refund=not self._context.others.older_than("0.5"))
+                    may_refund = not self._context.others.older_than("0.5")
+                    self._permits.correct(key, cost, may_refund=may_refund, now_ms=wall_ms)
             case Running(tasks=running):
                 self._permits.running(running, wall_ms)
             case PermitsAnswer(number=number, granted=granted):

@@ -5,6 +5,9 @@ A task holds a permit only while it can run. While it waits for its check, its p
 A rate usually protects a service, which counts a request when it arrives. That is after the task has started, and
 normally before it ends. A task therefore spends its units at its end, but no later than a short *margin* after its
 start, so that a long task does not lower the rate.
+
+A handler can correct its cost. A refund reduces the units that the task has spent. A *surcharge* is spent when the run
+ends, because the units of a long task may have expired by then.
 """
 
 from __future__ import annotations
@@ -122,7 +125,7 @@ class TaskPermits:
                 permit.has_run = True
                 self._spend(permit, permit.needs, int(1000 * run_s), now_ms)
 
-    def correct(self, key: int, cost: int, *, may_refund: bool) -> None:
+    def correct(self, key: int, cost: int, *, may_refund: bool, now_ms: int) -> None:
         """Replace a running task's cost. Without `may_refund`, units that were spent already stay spent."""
         permit = self._permits.get(key)
         if permit is None or permit.session != self.account.session:
@@ -130,8 +133,10 @@ class TaskPermits:
         if permit.spent and not may_refund:
             cost = max(cost, permit.real_cost)
         for need, expiry_ms in permit.spent:
-            if change := need.units(cost) - need.units(permit.real_cost):
+            change = need.units(cost) - need.units(permit.real_cost)
+            if change < 0:
                 self.account.spend(need.subject, 0, change, expiry_ms)
+            self._surcharge(need, change, now_ms)
         permit.real_cost = cost
 
     def settled(self, origin: RecordOrigin, offsets: Iterable[int]) -> None:
@@ -154,9 +159,16 @@ class TaskPermits:
                 continue
             spent_ms = self.account.clock.at(now_ms) - max(0, run_ms - _margin_ms(need))
             expiry_ms = expiry_of(spent_ms, 1000 * need.limit.period_s)
-            self.account.spend(need.subject, need.units(permit.cost), need.units(permit.real_cost), expiry_ms)
+            estimated, real = need.units(permit.cost), need.units(permit.real_cost)
+            self.account.spend(need.subject, estimated, min(estimated, real), expiry_ms)
+            self._surcharge(need, real - estimated, now_ms)
             permit.spent.append((need, expiry_ms))
         permit.needs = [need for need in permit.needs if need not in needs]
+
+    def _surcharge(self, need: Need, units: int, now_ms: int) -> None:
+        if units > 0:
+            expiry_ms = expiry_of(self.account.clock.at(now_ms), 1000 * need.limit.period_s)
+            self.account.spend(need.subject, 0, units, expiry_ms)
 
 
 def _margin_ms(need: Need) -> int:

@@ -256,9 +256,30 @@ def test_a_cost_is_corrected_after_it_was_spent(real: int, may_refund: bool, use
     granted(node, 1)
     node.state.permits.ran([(1, 0.0)], node.time[1])
     granted(node, 0)
-    node.state.permits.correct(1, real, may_refund=may_refund)
+    node.state.permits.correct(1, real, may_refund=may_refund, now_ms=node.time[1])
     granted(node, 0)
     assert node.state.permits.account.table.usage("60:limit:permits-tokens").used(node.time[1]) == used
+
+
+@pytest.mark.parametrize("is_seen_running", [True, False])
+@pytest.mark.parametrize("run_s", [30.0, 64.0])
+def test_a_surcharge_counts_for_a_whole_period_from_the_end_of_the_run(run_s: float, is_seen_running: bool) -> None:
+    node = limited_node(TOKENS)
+    permits = node.state.permits
+    node.submit(A, cost=1)
+    granted(node, 1)
+    node.now += 4.0
+    granted(node, 0)
+    if is_seen_running:
+        permits.running([SimpleNamespace(key=1, handler="a", running_s=4.0)], node.time[1])  # type: ignore[list-item]
+    for _ in range(int(run_s) - 4):
+        node.now += 1.0
+        granted(node, 0)
+    permits.correct(1, 10, may_refund=True, now_ms=node.time[1])
+    permits.ran([(1, run_s)], node.time[1])
+    granted(node, 0)
+    usage = permits.account.table.usage("60:limit:permits-tokens")
+    assert [usage.used(node.time[1] + later_ms) for later_ms in (59_000, 62_000)] == [9, 0]
 
 
 @pytest.mark.parametrize(("cost", "error"), [(1.5, TypeError), (True, TypeError), ("3", TypeError), (-1, ValueError)])
