@@ -31,6 +31,7 @@ from quorate.cluster.client.submitting.new_tasks import (
     TaskOptions,
     call_task,
     new_tasks,
+    reusable_options,
     submitted_call,
     with_last_signature,
 )
@@ -133,7 +134,7 @@ class AsyncClient(ClientState):
 
     def options(self, **options: Unpack[TaskOptions]) -> AsyncSubmitter:
         """Return a submitter that applies task options. See `Client.options`."""
-        return AsyncSubmitter(self, options)
+        return AsyncSubmitter(self, reusable_options(options))
 
     async def submit_call(self, task: NewTask) -> AsyncTaskHandle:
         """Submit a task that was built by `new_task`. See `Client.submit_call`."""

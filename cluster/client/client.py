@@ -31,6 +31,7 @@ from quorate.cluster.client.submitting.new_tasks import (
     TaskOptions,
     call_task,
     new_tasks,
+    reusable_options,
     submitted_call,
     with_last_signature,
 )
@@ -199,7 +200,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         Returns:
             A `Submitter` with the methods `submit` and `submit_many`. It can be reused.
         """
-        return Submitter(self, options)
+        return Submitter(self, reusable_options(options))
 
     def submit_call(self, task: NewTask) -> TaskHandle:
         """Submit a task that was built by `new_task`.

@@ -22,6 +22,7 @@ from quorate.cluster.client.submitting.new_tasks import (
     TaskOptions,
     call_task,
     new_tasks,
+    reusable_options,
     submitted_call,
     with_last_signature,
 )
@@ -142,7 +143,7 @@ class Outbox:
         Returns:
             An `OutboxSubmitter` with the methods `submit` and `submit_many`.
         """
-        return OutboxSubmitter(self, options)
+        return OutboxSubmitter(self, reusable_options(options))
 
     def submit_many(
         self,

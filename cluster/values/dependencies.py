@@ -8,6 +8,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import islice
+from operator import is_
 from typing import Any, NamedTuple
 
 from quorate.cluster.values.errors import Refused
@@ -61,6 +62,14 @@ def encode_after(after: object) -> bytes:
     if len(keys) > AFTER_KEYS_MAX:
         raise Refused(_too_many())
     return pack_keys(keys)
+
+
+def reusable_after(after: object, depth: int = NESTING_MAX) -> object:
+    """Return `after` with its iterators replaced by lists, so that it names the same tasks in each submit."""
+    if not depth or not isinstance(after, Iterator | list | tuple):
+        return after
+    items = [reusable_after(each, depth - 1) for each in islice(after, AFTER_KEYS_MAX + 1)]
+    return after if not isinstance(after, Iterator) and all(map(is_, items, after)) else items
 
 
 def _keys_in(value: object, depth: int) -> Iterator[int]:

@@ -18,7 +18,7 @@ from itertools import islice, tee
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
-from quorate.cluster.values.dependencies import encode_after
+from quorate.cluster.values.dependencies import encode_after, reusable_after
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
@@ -66,6 +66,11 @@ class TaskOptions(SharedOptions, total=False):
 SUBMIT_KEYWORDS = frozenset(  # the options that `Client.submit` accepts with a handler's name
     {"kind", "unique", "unique_for_s", "guarantee", "delay_s", "at", "when_due", "expires_s"}
 )
+
+
+def reusable_options(options: TaskOptions) -> TaskOptions:
+    """Return the options in a form that a submitter can apply more than once."""
+    return {**options, "after": reusable_after(options["after"])} if "after" in options else options
 
 
 def handler_name(handler: HandlerOrName) -> str:

@@ -71,6 +71,12 @@ def test_a_task_gets_the_keys_and_results_of_its_dependencies_in_the_given_order
     assert values.result(WITHIN_S) == ["late", "single", *range(50), "single"]
 
 
+def test_reused_options_keep_the_dependencies_of_an_iterator(client: Client) -> None:
+    parts = client.submit_many(after_part, [(1,), (2,)])
+    for later in (client.options(after=iter(parts.keys)), client.options(after=[iter(parts.keys)])):
+        assert [later.submit(after_keys).result(WITHIN_S) for _ in range(2)] == [list(parts.keys)] * 2
+
+
 def test_a_task_after_no_tasks_runs_immediately(client: Client) -> None:
     assert client.options(after=client.submit_many(after_part, [])).submit(after_values).result(WITHIN_S) == []
 
