@@ -30,7 +30,9 @@ from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.annotated_parameters import encode_for
 from quorate.executor.handlers.context import Context
 from quorate.executor.handlers.declaration import Handler
+from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
+from quorate.executor.retries import ATTEMPTS_MAX
 from quorate.executor.running.worker_process.call_here import call_here
 from quorate.executor.running.worker_process.calls import HandlerCall, InvalidCall, require_finished
 from quorate.executor.running.worker_process.check_call import check_as_handler
@@ -102,8 +104,9 @@ def run(
     call = HandlerCall(registration, registration.declaration.name)
     reports: list[Progress] = []
     costs: list[int | None] = [None]
+    failures = ATTEMPTS_MAX if registration.declaration.guarantee is Guarantee.AT_MOST_ONCE else None
     context = context_of(
-        Task(0, key, attempt, call.handler, b"", kind, answered=attempt - 1),
+        Task(0, key, attempt, call.handler, b"", kind, answered=attempt - 1, failures=failures),
         call.retry,
         report=lambda done, total, note: reports.append(Progress(seq=0, key=key, done=done, total=total, note=note)),
         report_cost=costs.append,

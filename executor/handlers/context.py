@@ -48,7 +48,7 @@ class Context:
         tenant: The `tenant` option of the submit, or an empty string. Subtasks do not inherit it.
         priority: `"high"`, `"normal"` or `"low"`. It is `"high"` for a delayed task with `when_due="run"`.
         is_last_attempt: Whether the task fails permanently if this run raises an exception that has no rule of its own
-            in the retry policy.
+            in the retry policy. It is always true in an at-most-once task.
         after: The keys of the tasks that this one has waited for, in the order of the submit's `after` option. A task
             that an operator has retried appears with the key of its retry.
     """

@@ -152,7 +152,7 @@ class Task(NamedTuple):
             task apart from others. By default, every earlier attempt that was not `answered` counts.
         tenant: The task's tenant, which the handler sees as `context.tenant`.
         failures: Number of earlier attempts that count against the retry policy's own `max_attempts`. Defaults to
-            `answered`.
+            `answered`. An at-most-once task has 1,000,000, which leaves no further attempt under any policy.
         after: The encoded keys that the handler sees as `context.after`, as in `NewTask.after`.
     """
 

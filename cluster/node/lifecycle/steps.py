@@ -25,13 +25,15 @@ from quorate.cluster.node.lifecycle.suspects import probation_s
 from quorate.cluster.node.lifecycle.task_store import TaskStore
 from quorate.cluster.node.retries.retry_record import NO_SUSPICION, Suspicion
 from quorate.consensus import Outcome
-from quorate.executor import Task
+from quorate.executor import Guarantee, Task
+from quorate.executor.internal_api import ATTEMPTS_MAX
 
 # Every task takes the steps that use these shortcuts. A member of an enum costs as much to look up as a call.
 _CLAIMING, _RUNNING, _RUNNING_UNCLAIMED = State.CLAIMING, State.RUNNING, State.RUNNING_UNCLAIMED
 _STORING_RESULT, _MARKING = State.STORING_RESULT, State.MARKING
 _new = tuple.__new__  # builds a `Task` five times as fast as `Task._replace` does
-_ATTEMPT, _LEASE = Task._fields.index("attempt"), Task._fields.index("lease")
+_AT_MOST_ONCE = Guarantee.AT_MOST_ONCE
+_ATTEMPT, _LEASE, _FAILURES = map(Task._fields.index, ("attempt", "lease", "failures"))
 
 
 class Steps:
@@ -147,6 +149,8 @@ class Steps:
             self._store.wait(task, _RUNNING, self._store.now + probation_s(task.record.suspicion))
         fields = list(task.record.task)
         fields[_ATTEMPT], fields[_LEASE] = task.attempt, task.session
+        if task.record.terms.guarantee is _AT_MOST_ONCE:
+            fields[_FAILURES] = ATTEMPTS_MAX
         self.out.runs.append(_new(Task, fields))
 
     def stop(self, task: LiveTask) -> None:

@@ -202,7 +202,7 @@ def run_message(
             run.answered = task.answered
         if task.attempt > 1 and task.setbacks is not None:
             run.setbacks = task.setbacks
-        if task.attempt > 1 and task.failures is not None:
+        if task.failures is not None and (task.failures or task.attempt > 1):
             run.failures = task.failures
         if task.after:
             run.after = task.after

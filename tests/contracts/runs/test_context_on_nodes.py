@@ -4,7 +4,7 @@ import pytest
 
 from quorate import Client, Retry, RetryLater, handler
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.testing import MemoryClient
+from quorate.testing import MemoryClient, run
 
 pytestmark = pytest.mark.integration
 
@@ -18,6 +18,22 @@ def until_last_attempt(context):
     return [context.tenant, context.priority, context.attempt]
 
 
+@handler(name="describe_last_attempt")
+def describe_last_attempt(context):
+    return context.is_last_attempt
+
+
+@handler(name="only_attempt", guarantee="at-most-once")
+def only_attempt(context):
+    return context.is_last_attempt
+
+
+def last_attempts(client):
+    """Return `is_last_attempt` of an ordinary task, and of tasks that are at-most-once by submit and by handler."""
+    once = client.options(guarantee="at-most-once").submit(describe_last_attempt)
+    return [task.result(60) for task in (client.submit(describe_last_attempt), once, client.submit(only_attempt))]
+
+
 def describe(client):
     return client.options(tenant="acme", priority="low").submit(until_last_attempt).result(60)
 
@@ -29,6 +45,7 @@ def test_on_a_node(kafka, topic_prefix, tmp_path):
     try:
         with Client(cluster.up()["nodes"][0]["api"]) as client:
             assert describe(client) == ["acme", "low", 4]
+            assert last_attempts(client) == [False, True, True]
     finally:
         cluster.down()
 
@@ -36,3 +53,8 @@ def test_on_a_node(kafka, topic_prefix, tmp_path):
 def test_in_memory():
     with MemoryClient(at_once=True) as client:
         assert describe(client) == ["acme", "low", 4]
+        assert last_attempts(client) == [False, True, True]
+
+
+def test_in_a_direct_run():
+    assert [run(each).value for each in (describe_last_attempt, only_attempt)] == [False, True]

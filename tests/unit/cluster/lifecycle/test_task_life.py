@@ -56,6 +56,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 from quorate.executor import Answer, Guarantee, Task
+from quorate.executor.retries import ATTEMPTS_MAX
 from tests.dispatch.deliveries import Deliveries
 from tests.life_invariants import check_invariants
 
@@ -83,8 +84,9 @@ def task(attempt: int, key: int = 1) -> Task:
     return Task(key, key, attempt, "h", b"a")
 
 
-def run(attempt: int, key: int = 1, *, session: int = SESSION) -> Run:
-    return Run(tasks=[task(attempt, key)._replace(lease=session)], session=session)
+def run(attempt: int, key: int = 1, *, session: int = SESSION, is_only: bool = False) -> Run:
+    failures = ATTEMPTS_MAX if is_only else None
+    return Run(tasks=[task(attempt, key)._replace(lease=session, failures=failures)], session=session)
 
 
 def claimed(kind: ClaimKind, attempt: int = 1, *, key: int = 1, session: int = SESSION) -> ClaimAnswered:
@@ -177,7 +179,7 @@ def test_after_a_lost_ledger_old_keys_are_checked_first_and_new_ones_are_not() -
     flow = Flow()
     flow.core.lose_ledger(2)
     flow.handle(RecordsArrived(records=[record(terms=MOST)]))
-    assert flow.handle(claimed(ClaimKind.GO)) == [run(1)]
+    assert flow.handle(claimed(ClaimKind.GO)) == [run(1, is_only=True)]
 
 
 @pytest.mark.parametrize(("kind", "after"), [(ClaimKind.GO, 0), (ClaimKind.RECOVER, 0), (ClaimKind.GO, 1)])
@@ -350,7 +352,7 @@ def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> No
 def test_a_resolved_task_runs_without_a_check(guarantee: Guarantee, after: int) -> None:
     terms = Terms(guarantee=guarantee, is_always_checked=True, settle_s=2.0)
     flow = Flow(record(terms=terms, after=after))
-    assert flow.handle(claimed(ClaimKind.RESOLVED, 9)) == [run(9)]
+    assert flow.handle(claimed(ClaimKind.RESOLVED, 9)) == [run(9, is_only=guarantee is Guarantee.AT_MOST_ONCE)]
 
 
 def test_an_operators_decision_covers_one_run() -> None:
