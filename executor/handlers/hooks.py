@@ -6,7 +6,8 @@ import inspect
 import os
 from collections.abc import Callable, Sequence
 from contextlib import asynccontextmanager, contextmanager
-from typing import Any, TypeVar
+from types import CodeType
+from typing import Any, NamedTuple, TypeVar
 
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.context import Context
@@ -20,11 +21,20 @@ Hook = TypeVar("Hook", bound=Callable[..., Any])
 
 CHECK_VARIABLE = "QUORATE_IS_CHECKING"  # set for the workers of `quorate node --check`
 
-_after_modules: dict[str, Callable[[], Any]] = {}
-_around: dict[str, Callable[[Context], Any]] = {}
-_failure: dict[str, Callable[[Failure], Any]] = {}
-_start: dict[str, Callable[[], Any]] = {}
-_stop: dict[str, Callable[[], Any]] = {}
+
+class _Entry(NamedTuple):
+    """A registered `function`. `importer` is the module that was being imported, and `execution` that module's code."""
+
+    function: Callable[..., Any]
+    importer: str
+    execution: CodeType | None
+
+
+_after_modules: list[_Entry] = []
+_around: list[_Entry] = []
+_failure: list[_Entry] = []
+_start: list[_Entry] = []
+_stop: list[_Entry] = []
 
 
 def on_modules_loaded(function: H, /) -> H:
@@ -108,13 +118,7 @@ def around_task(function: A, /) -> A:
     """
     if inspect.iscoroutinefunction(function):
         raise HandlerError(f"@around_task: {qualified_name(function)} has no yield; add one where the handler runs")
-    hook: Any = function
-    if inspect.isgeneratorfunction(function):
-        hook = contextmanager(function)
-    elif inspect.isasyncgenfunction(function):
-        hook = asynccontextmanager(function)
-    _add(_around, "around_task", hook)
-    return function
+    return _add(_around, "around_task", function, may_yield=True)
 
 
 def on_failure(function: F, /) -> F:
@@ -141,37 +145,63 @@ def on_failure(function: F, /) -> F:
 
 def load_hooks() -> Sequence[Callable[[], Any]]:
     """Return the `on_modules_loaded` hooks in order of declaration."""
-    return tuple(_after_modules.values())
+    return tuple(entry.function for entry in _after_modules)
 
 
 def around_hooks() -> Sequence[Callable[[Context], Any]]:
     """Return the `around_task` hooks in order of declaration. Each returns a context manager."""
-    return tuple(_around.values())
+    return tuple(_with_context_manager(entry.function) for entry in _around)
 
 
 def failure_hooks() -> Sequence[Callable[[Failure], Any]]:
     """Return the `on_failure` hooks in order of declaration."""
-    return tuple(_failure.values())
+    return tuple(entry.function for entry in _failure)
 
 
 def start_hooks() -> Sequence[Callable[[], Any]]:
     """Return the `on_worker_start` hooks in order of declaration."""
-    return tuple(_start.values())
+    return tuple(entry.function for entry in _start)
 
 
 def stop_hooks() -> Sequence[Callable[[], Any]]:
     """Return the `on_worker_stop` hooks in reverse order of declaration."""
-    return tuple(reversed(_stop.values()))
+    return tuple(entry.function for entry in reversed(_stop))
 
 
-def _add(hooks: dict[str, Any], decorator: str, function: Hook) -> Hook:
-    """Register a hook under its qualified name, so that reloading its module replaces it instead of adding a copy."""
+def _with_context_manager(function: Callable[..., Any]) -> Callable[[Context], Any]:
+    if inspect.isgeneratorfunction(function):
+        return contextmanager(function)
+    return asynccontextmanager(function) if inspect.isasyncgenfunction(function) else function
+
+
+def _add(hooks: list[_Entry], decorator: str, function: Hook, *, may_yield: bool = False) -> Hook:
+    """Register a hook once. If its module is being reloaded, it replaces the earlier hook with the same name.
+
+    The name alone does not identify a hook, because lambdas and the functions from one factory share theirs.
+    """
     if not callable(function):
         raise HandlerError(f"@{decorator} must decorate a function, but {function!r} cannot be called")
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+    if not may_yield and (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
         raise HandlerError(
             f"@{decorator} cannot decorate the generator {qualified_name(function)}, because its body would never "
             "run; use a function without yield"
         )
-    hooks[qualified_name(function)] = function
+    new = _entry_of(function)
+    for index, old in enumerate(hooks):
+        is_reloaded = old.importer == new.importer and old.execution is not new.execution
+        if old.function == function or (is_reloaded and qualified_name(old.function) == qualified_name(function)):
+            hooks[index] = new
+            break
+    else:
+        hooks.append(new)
     return function
+
+
+def _entry_of(function: Callable[..., Any]) -> _Entry:
+    """Find the module that is being imported. Each import or reload of a module runs a new code object."""
+    frame = inspect.currentframe()
+    while frame is not None and frame.f_code.co_name != "<module>":
+        frame = frame.f_back
+    if frame is None:
+        return _Entry(function, "", None)
+    return _Entry(function, frame.f_globals.get("__name__", ""), frame.f_code)
