@@ -9,36 +9,64 @@ same task again:
 
 from __future__ import annotations
 
+import re
 from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
+from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
-from quorate.cluster.node.retries.retry_record import cut
+from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES, cut
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies
-from quorate.cluster.values.formats.envelope import DEPENDENCIES, TENANT_ID, TRACE, Envelope
+from quorate.cluster.values.formats.envelope import (
+    DEPENDENCIES,
+    RECORD_BYTES_MAX,
+    TENANT_ID,
+    TRACE,
+    Envelope,
+    encode_envelope,
+)
 from quorate.consensus import BindAnswer, ConsensusError
-from quorate.executor import PayloadError, decode_arguments, encode_arguments
+from quorate.executor import PAYLOAD_BYTES_MAX, PayloadError, decode_arguments, encode_arguments
 from quorate.executor.internal_api import pack_keys
 
 HOOK_VALUE = "on_dead:"  # followed by the dead task's key, this is the unique value of its hook
 BOUND_MS = 86_400_000  # a node that was cut off may report the same failure long after the hook has run
 ERROR_BYTES_MAX = 4000
+ERROR_BYTES_MIN = 40  # enough for the name of an exception
+LENGTH_BYTES = 2  # msgpack needs this much more for the length of a long string
 CALLS_MAX = 500
 REPEAT_AFTER_S = 0.2
+_TRACEBACK = re.compile(r"\n(  \+ Exception Group )?Traceback \(")
 
 
 def hook_envelope(handler: str, key: int, dead: Envelope, error: str, now_ms: int) -> Envelope:
     """Return the task that calls `handler(key, args, kwargs, error)` once the task `key` is dead."""
-    message = cut(error.partition("\nTraceback ")[0], ERROR_BYTES_MAX)
-    try:
-        arguments = encode_arguments([key, *decode_arguments(dead.arguments), message], {})
-    except PayloadError as problem:
-        arguments = encode_arguments([key, [], {}, f"{message} (the arguments are omitted: {problem})"], {})
     options = {name: dead.options[name] for name in (TENANT_ID, TRACE) if name in dead.options}
     options[DEPENDENCIES] = Dependencies(pack_keys([key]), IF_DEAD)
-    return Envelope(handler=handler, arguments=arguments, submitted_ms=now_ms, options=options)
+    hook = Envelope(handler=handler, arguments=b"", submitted_ms=now_ms, options=options)
+    bytes_max = min(PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX - len(encode_envelope(hook, headroom_bytes=HEADROOM_BYTES)))
+    return replace(hook, arguments=_arguments(key, dead.arguments, _message(error), bytes_max))
+
+
+def _message(error: str) -> str:
+    """Remove the traceback. If its start cannot be recognized, only the first line is known to be the message."""
+    traceback = _TRACEBACK.search(error)
+    return cut(error[: traceback.start()] if traceback else error.partition("\n")[0], ERROR_BYTES_MAX)
+
+
+def _arguments(key: int, dead_arguments: bytes, message: str, bytes_max: int) -> bytes:
+    """Encode the hook's arguments. If they are too large, shorten the message, or else omit those of the dead task."""
+    try:
+        args, kwargs = decode_arguments(dead_arguments)
+        spare_bytes = bytes_max - len(encode_arguments([key, args, kwargs, ""], {})) - LENGTH_BYTES
+        if spare_bytes >= min(len(message.encode()), ERROR_BYTES_MIN):
+            return encode_arguments([key, args, kwargs, cut(message, spare_bytes)], {})
+        problem = "they are too large"
+    except PayloadError as error:
+        problem = cut(str(error), ERROR_BYTES_MAX)
+    return encode_arguments([key, [], {}, f"{message} (the arguments are omitted: {problem})"], {})
 
 
 class Hook(NamedTuple):
