@@ -398,8 +398,8 @@ class MemoryTasks:
                 self._dead_letters[task.key] = instruction
                 envelope = decode_envelope(record.value)
                 self._on_dead(task.key, dead_record(instruction, record, envelope, self._retry_planner, self._now_ms()))
-                if (declared := self._handlers.get(envelope.handler)) is not None and declared.on_dead:
-                    hook = hook_envelope(declared.on_dead, task.key, envelope, instruction.error, self._now_ms())
+                declared = self._handlers.get(envelope.handler)
+                if hook := hook_envelope(declared, task.key, envelope, instruction.error, self._now_ms()):
                     self.store(self._ledger.reserve(1).start, encode_envelope(hook), "normal")
             case Doubt(why=why):
                 task.doubt_reason = why

@@ -28,10 +28,12 @@ from quorate.cluster.values.formats.envelope import (
     encode_envelope,
 )
 from quorate.consensus import BindAnswer, ConsensusError
-from quorate.executor import PAYLOAD_BYTES_MAX, PayloadError, decode_arguments, encode_arguments
+from quorate.executor import PAYLOAD_BYTES_MAX, Handler, PayloadError, decode_arguments, encode_arguments
 from quorate.executor.internal_api import pack_keys
 
 HOOK_VALUE = "on_dead:"  # followed by the dead task's key, this is the unique value of its hook
+HOOK_DEPTH = "hook_depth"  # an envelope option: 1 in a hook, 2 in the hook of a dead hook, and so on
+DEPTH_MAX = 5  # handlers may name each other, and all of them may fail
 BOUND_MS = 86_400_000  # a node that was cut off may report the same failure long after the hook has run
 ERROR_BYTES_MAX = 4000
 ERROR_BYTES_MIN = 40  # enough for the name of an exception
@@ -41,11 +43,18 @@ REPEAT_AFTER_S = 0.2
 _TRACEBACK = re.compile(r"\n(  \+ Exception Group )?Traceback \(")
 
 
-def hook_envelope(handler: str, key: int, dead: Envelope, error: str, now_ms: int) -> Envelope:
-    """Return the task that calls `handler(key, args, kwargs, error)` once the task `key` is dead."""
+def hook_envelope(declared: Handler | None, key: int, dead: Envelope, error: str, now_ms: int) -> Envelope | None:
+    """Return the task that calls `on_dead(key, args, kwargs, error)` once the task `key` is dead.
+
+    Return None if its handler has `declared` no `on_dead`, or if the dead task ends a chain of `DEPTH_MAX` hooks.
+    """
+    depth = found if type(found := dead.options.get(HOOK_DEPTH)) is int else 0
+    if declared is None or not declared.on_dead or depth >= DEPTH_MAX:
+        return None
     options = {name: dead.options[name] for name in (TENANT_ID, TRACE) if name in dead.options}
+    options[HOOK_DEPTH] = depth + 1
     options[DEPENDENCIES] = Dependencies(pack_keys([key]), IF_DEAD)
-    hook = Envelope(handler=handler, arguments=b"", submitted_ms=now_ms, options=options)
+    hook = Envelope(handler=declared.on_dead, arguments=b"", submitted_ms=now_ms, options=options)
     bytes_max = min(PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX - len(encode_envelope(hook, headroom_bytes=HEADROOM_BYTES)))
     return replace(hook, arguments=_arguments(key, dead.arguments, _message(error), bytes_max))
 

@@ -381,8 +381,8 @@ class LifeDriver:
                 topic = dead_topic(self._prefix)
                 value = dead_record(instruction, record, envelope, self._retry_planner, now_ms)
                 partition = ORDERED_PARTITION if envelope.order else None
-                if (declared := self._executor.handlers.get(envelope.handler)) is not None and declared.on_dead:
-                    hook = hook_envelope(declared.on_dead, key, envelope, instruction.error, now_ms)
+                declared = self._executor.handlers.get(envelope.handler)
+                if hook := hook_envelope(declared, key, envelope, instruction.error, now_ms):
                     hook_record = self._hook_record(hook, record.origin.queue.tenant)
                     self._hook_keys.add(Hook(key, hook_record, now_ms, partition, value))
                     return

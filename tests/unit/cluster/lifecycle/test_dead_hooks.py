@@ -56,3 +56,25 @@ def test_arguments_that_leave_no_space_for_a_message_are_omitted() -> None:
     [(args, error)] = CALLS
     assert args == []
     assert error.startswith("ValueError: x (the arguments are omitted: ")
+
+
+def _notify(args: list[Any], error: str) -> None:
+    CALLS.append((args, error))
+    if len(CALLS) < 20:  # ends the test if nothing else ends the chain
+        raise ConnectionError
+
+
+@handler(retry=None, on_dead="hooks_page")
+def hooks_mail(key: int, args: list[Any], kwargs: dict[str, Any], error: str) -> None:
+    _notify(args, error)
+
+
+@handler(retry=None, on_dead=hooks_mail)
+def hooks_page(key: int, args: list[Any], kwargs: dict[str, Any], error: str) -> None:
+    _notify(args, error)
+
+
+def test_hooks_that_name_each_other_end_after_five_tasks() -> None:
+    with MemoryClient(at_once=True) as client:
+        client.submit(hooks_mail, 0, [], {}, "")
+    assert len(CALLS) == 1 + 5
