@@ -42,6 +42,7 @@ from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.retries.retry_record import (
     HEADROOM_BYTES,
     RetryPlanner,
+    encode_copy,
     last_error,
     last_traceback,
     setbacks_of,
@@ -400,7 +401,7 @@ class MemoryTasks:
                 self._on_dead(task.key, dead_record(instruction, record, envelope, self._retry_planner, self._now_ms()))
                 declared = self._handlers.get(envelope.handler)
                 if hook := hook_envelope(declared, task.key, envelope, instruction.error, self._now_ms()):
-                    self.store(self._ledger.reserve(1).start, encode_envelope(hook), "normal")
+                    self.store(self._ledger.reserve(1).start, encode_copy(hook), "normal")
             case Doubt(why=why):
                 task.doubt_reason = why
                 self._record_run(task, RunState.IN_DOUBT, why)

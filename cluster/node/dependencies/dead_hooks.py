@@ -17,16 +17,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
-from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES, cut
+from quorate.cluster.node.retries.retry_record import cut, encode_copy
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies
-from quorate.cluster.values.formats.envelope import (
-    DEPENDENCIES,
-    RECORD_BYTES_MAX,
-    TENANT_ID,
-    TRACE,
-    Envelope,
-    encode_envelope,
-)
+from quorate.cluster.values.formats.envelope import DEPENDENCIES, RECORD_BYTES_MAX, TENANT_ID, TRACE, Envelope
 from quorate.consensus import BindAnswer, ConsensusError
 from quorate.executor import PAYLOAD_BYTES_MAX, Handler, PayloadError, decode_arguments, encode_arguments
 from quorate.executor.internal_api import pack_keys
@@ -55,7 +48,7 @@ def hook_envelope(declared: Handler | None, key: int, dead: Envelope, error: str
     options[HOOK_DEPTH] = depth + 1
     options[DEPENDENCIES] = Dependencies(pack_keys([key]), IF_DEAD)
     hook = Envelope(handler=declared.on_dead, arguments=b"", submitted_ms=now_ms, options=options)
-    bytes_max = min(PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX - len(encode_envelope(hook, headroom_bytes=HEADROOM_BYTES)))
+    bytes_max = min(PAYLOAD_BYTES_MAX, RECORD_BYTES_MAX - len(encode_copy(hook)))
     return replace(hook, arguments=_arguments(key, dead.arguments, _message(error), bytes_max))
 
 

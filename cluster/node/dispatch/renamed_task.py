@@ -15,8 +15,8 @@ from dataclasses import replace
 
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
-from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES, PRIOR_GUARANTEE
-from quorate.cluster.values.formats.envelope import GUARANTEE, ORIGINAL_GUARANTEE, Envelope, encode_envelope
+from quorate.cluster.node.retries.retry_record import PRIOR_GUARANTEE, encode_copy
+from quorate.cluster.values.formats.envelope import GUARANTEE, ORIGINAL_GUARANTEE, Envelope
 from quorate.executor import Guarantee
 
 
@@ -31,7 +31,7 @@ def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str,
     if rules.is_purged(rename.new, lane, submitted_ms):  # a purge from before the rename does not apply
         submitted_ms = max(submitted_ms, rename.at_ms)
     record = replace(envelope, handler=rename.new, submitted_ms=submitted_ms, options=options)
-    return encode_envelope(record, headroom_bytes=HEADROOM_BYTES)
+    return encode_copy(record)
 
 
 def _earlier_guarantee(envelope: Envelope, *, may_have_run: bool) -> str:

@@ -62,9 +62,9 @@ from quorate.cluster.node.lifecycle.record_classifier import Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.retries.failure_batches import FailureBatches, Failures
 from quorate.cluster.node.retries.failure_log import FailureLog
-from quorate.cluster.node.retries.retry_record import RetryPlanner
+from quorate.cluster.node.retries.retry_record import RetryPlanner, encode_copy
 from quorate.cluster.values.formats.dead_record import ORDERED_PARTITION, encode_dead
-from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
@@ -392,4 +392,4 @@ class LifeDriver:
 
     def _hook_record(self, hook: Envelope, tenant: str) -> bytes:
         queue = QueueId(hook.handler, tenant=tenant, dependent=True)
-        return header_of(queue._replace(lane=self._lane_of(queue))) + encode_envelope(hook)
+        return header_of(queue._replace(lane=self._lane_of(queue))) + encode_copy(hook)

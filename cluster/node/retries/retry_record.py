@@ -9,6 +9,9 @@ part of a retry policy that matches a failure. The functions named `..._of` read
 The caller reports the failure and completes the original record only after all in-sync replicas have the copy, so a
 retry survives any node failure.
 
+A copy must fit into a Kafka record. If a failed attempt has made the task too large, the task is dead-lettered. Any
+other copy adds a few short options, for which `COPY_BYTES_MAX` leaves space, so encoding a copy never fails.
+
 The retry policy is the one that this node's workers declared for the handler. If they do not know the handler, the task
 is retried under the default policy, because another node or a newer worker may be able to run it.
 """
@@ -27,10 +30,11 @@ from quorate.cluster.values.formats.envelope import (
     DEPENDENCIES,
     EXPIRES,
     FAILURES,
+    RECORD_BYTES_MAX,
     TENANT,
     Envelope,
     decode_envelope,
-    encode_envelope,
+    encode_unchecked,
 )
 from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.log.topics import delay_topic
@@ -51,6 +55,7 @@ TRACEBACK_BYTES_MAX = 8000
 NODE_BYTES_MAX = 100
 REASON_BYTES_MAX = 40_000
 HEADROOM_BYTES = 32_000  # a copy may exceed the size limit of a new task by this much, to make room for these options
+COPY_BYTES_MAX = RECORD_BYTES_MAX + HEADROOM_BYTES  # the rest of Kafka's 1,000,000 is for headers and dead records
 DEFAULT_POLICY = Retry()
 ORDERED_CANNOT_WAIT = "a task with an order_key cannot wait for other tasks, because it would hold back the later ones"
 
@@ -93,7 +98,35 @@ def with_tenant(value: bytes, tenant: str) -> bytes:
 def _with_option(value: bytes, name: str, option: object) -> bytes:
     envelope = decode_envelope(value)
     options = {**envelope.options, name: option}
-    return encode_envelope(replace(envelope, options=options), headroom_bytes=HEADROOM_BYTES)
+    return encode_copy(replace(envelope, options=options))
+
+
+def encode_copy(envelope: Envelope) -> bytes:
+    """Encode a copy of an accepted task. One that is too large loses its traceback and its earlier attempts."""
+    value = encode_unchecked(envelope)
+    if len(value) <= COPY_BYTES_MAX:
+        return value
+    options = {**_without_errors(envelope.options), HISTORY: history_of(envelope)[-1:]}
+    return encode_unchecked(replace(envelope, options=options))
+
+
+def _without_errors(options: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: option for name, option in options.items() if name not in (HISTORY, TRACEBACK)}
+
+
+def _why_too_large(envelope: Envelope, fault: Fault, rule: str) -> str:
+    """Return the reason to give up if the next attempt would not fit even without the errors, otherwise ""."""
+    options = {**_without_errors(envelope.options), FAILURES: {rule: 1, **failures_of(envelope)}}
+    if fault.next_after:
+        options[DEPENDENCIES] = Dependencies(fault.next_after)
+    arguments = envelope.arguments if fault.next_arguments is None else fault.next_arguments
+    size = len(encode_unchecked(replace(envelope, arguments=arguments, options=options)))
+    if size <= COPY_BYTES_MAX:
+        return ""
+    return (
+        f"the next attempt is too large: its arguments, dependencies and options have {size:,} bytes, but the limit is "
+        f"{COPY_BYTES_MAX:,}; store the data elsewhere and pass a reference"
+    )
 
 
 class NextAttempt(NamedTuple):
@@ -126,9 +159,11 @@ class RetryPlanner:
         handler = self._handlers.get(envelope.handler)
         policy = DEFAULT_POLICY if handler is None else handler.retry
         decision = decide(policy, fault, failures_of(envelope), self._random)
-        if isinstance(decision, Again):
+        if not isinstance(decision, Again):
+            why = decision.why
+        elif not (why := _why_too_large(envelope, fault, decision.rule)):
             return RetryDecision(after_s=decision.after_s, rule=decision.rule)
-        reason = f"{decision.why}; last error: {error}" if decision.why else error
+        reason = f"{why}; last error: {error}" if why else error
         return RetryDecision(after_s=None, reason=cut(reason, REASON_BYTES_MAX))
 
     def attempts(self, envelope: Envelope, attempt: int, error: str, now_ms: int) -> list[Attempt]:
@@ -185,7 +220,7 @@ class RetryPlanner:
         arguments = envelope.arguments if next_arguments is None else next_arguments
         record = replace(envelope, arguments=arguments, after=attempt, options=options)
         retry_ms = due_ms(now_ms, after_s)
-        value = encode_delayed(Delayed(retry_ms, queue, encode_envelope(record, headroom_bytes=HEADROOM_BYTES)))
+        value = encode_delayed(Delayed(retry_ms, queue, encode_copy(record)))
         return NextAttempt(topic=delay_topic(self.prefix, tier_s(retry_ms - now_ms)), value=value)
 
 

@@ -13,6 +13,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from quorate.cluster.node.load.backlog_counts import ClusterBacklog, LaneBacklog
+from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES
 from quorate.cluster.node.submitting.admission import Admission
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
@@ -124,7 +125,8 @@ class Routes:
         if refused := self.known.refuse_names(queue.handler, priority) or self._admit(queue, 1):
             return refused
         options = {name: value for name, value in envelope.options.items() if name != TENANT}  # the header names it
-        return tasks_topic(self.prefix), header_of(queue) + encode_envelope(replace(envelope, options=options))
+        value = encode_envelope(replace(envelope, options=options), headroom_bytes=HEADROOM_BYTES)
+        return tasks_topic(self.prefix), header_of(queue) + value
 
     def _route(
         self,

@@ -198,7 +198,7 @@ class Submits:
                 or has_prefix(tasks.arguments)
             )
             and 0 < min(tasks.keys) <= max(tasks.keys) < self._ledger.high_water()
-            and max(map(len, tasks.arguments)) < PAYLOAD_BYTES_MAX // 2
+            and max(map(len, tasks.arguments)) + len(tasks.shared.tenant.encode()) < PAYLOAD_BYTES_MAX // 2
             and len(set(map(call_shape, tasks.arguments))) == 1
         )
 

@@ -16,10 +16,13 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.cluster.values.log.topics import PRIORITIES
+from quorate.executor.internal_api import NAME_CHARS_MAX
 
 REASON_CHARACTERS_MAX = 20_000
 ATTEMPTS_MAX = 100  # only the newest are kept, so that a record stays below Kafka's message size limit
 WHO_CHARACTERS_MAX = 200
+DEAD_BYTES_MAX = 999_000  # the Kafka client refuses a record above 1,000,000 bytes, including its key and framing
+SHORT_CLASSES_MAX, SHORT_REASON_BYTES_MIN = 4, 1000  # for a record that would exceed that size
 # Tasks with an order key all go to this partition, so that they are read in the order in which they died. Unlike a
 # hash of the order key, it stays the same when partitions are added.
 ORDERED_PARTITION = 0
@@ -85,9 +88,18 @@ class Settlement:
 def encode_dead(
     reason: str, value: bytes, *, attempts: Sequence[Attempt] = (), topic: str = "", classes: Sequence[str] = ()
 ) -> bytes:
-    details = {"attempts": attempts[-ATTEMPTS_MAX:], "topic": topic, "classes": classes}
-    present = {name: detail for name, detail in details.items() if detail}
-    return bytes(msgpack.packb([reason[:REASON_CHARACTERS_MAX], value, present]))
+    """Encode a dead record. If it would be too large for Kafka, everything but the original record is shortened."""
+    record = _pack(reason[:REASON_CHARACTERS_MAX], value, attempts[-ATTEMPTS_MAX:], topic, classes)
+    if len(record) <= DEAD_BYTES_MAX:
+        return record
+    rest = value, attempts[-1:], topic, [name[:NAME_CHARS_MAX] for name in classes[:SHORT_CLASSES_MAX]]
+    spare_bytes = max(SHORT_REASON_BYTES_MIN, DEAD_BYTES_MAX - len(_pack("", *rest)))
+    return _pack(reason[:REASON_CHARACTERS_MAX].encode()[:spare_bytes].decode(errors="ignore"), *rest)
+
+
+def _pack(reason: str, value: bytes, attempts: Sequence[Attempt], topic: str, classes: Sequence[str]) -> bytes:
+    details = {"attempts": attempts, "topic": topic, "classes": classes}
+    return bytes(msgpack.packb([reason, value, {name: detail for name, detail in details.items() if detail}]))
 
 
 def encode_settlement(settlement: Settlement) -> bytes:

@@ -69,6 +69,7 @@ ALIAS_CHARACTERS_MAX = 255
 METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
 KIND_CHARACTERS_MAX = 100  # each kind is measured separately, so kinds must be names rather than data
+_HEAD_BYTES = len(HEAD)
 _KEY = struct.Struct(">Q")
 _ARRAY_HEADER = struct.Struct(">BI")  # of a msgpack array: the type byte 0xDD and the length
 _PACKED_SEPARATOR = b"\xcf" + _KEY.pack(SEPARATOR)  # a random number, as a msgpack uint64
@@ -187,14 +188,19 @@ def encode_envelope(envelope: Envelope, *, headroom_bytes: int = 0) -> bytes:
 
     `headroom_bytes` leaves space for the options that a node adds to an accepted task, such as its retry history.
     """
+    return _checked(envelope.handler, envelope.kind, encode_unchecked(envelope), headroom_bytes)
+
+
+def encode_unchecked(envelope: Envelope) -> bytes:
+    """Encode a task of any size."""
     arguments, zones = split_zones(envelope.arguments)
     fields = (envelope.handler, envelope.kind, arguments, envelope.after, envelope.submitted_ms)
     options = {**envelope.options, ZONES: zones} if zones else dict(envelope.options)
     if not options:
-        return encode_task(*fields)
+        return HEAD + bytes(msgpack.packb(fields))
     head = HEAD_WITH_DUTIES if EXPIRES in envelope.options else HEAD_WITH_OPTIONS
     head = HEAD_WITH_DEPENDENCIES if DEPENDENCIES in options else head
-    return head + _checked(envelope.handler, envelope.kind, msgpack.packb((*fields, options)), headroom_bytes)
+    return head + bytes(msgpack.packb((*fields, options)))
 
 
 def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted_ms: int) -> bytes:
@@ -204,7 +210,7 @@ def encode_task(handler: str, kind: str, arguments: bytes, after: int, submitted
         return encode_envelope(
             Envelope(handler=handler, kind=kind, arguments=arguments, after=after, submitted_ms=submitted_ms)
         )
-    return HEAD + _checked(handler, kind, msgpack.packb((handler, kind, arguments, after, submitted_ms)))
+    return _checked(handler, kind, HEAD + msgpack.packb((handler, kind, arguments, after, submitted_ms)))
 
 
 def with_arguments(value: bytes, arguments: Sequence[bytes]) -> list[bytes]:
@@ -215,11 +221,11 @@ def with_arguments(value: bytes, arguments: Sequence[bytes]) -> list[bytes]:
     return [before + pack(each) + after for each in arguments]
 
 
-def _checked(handler: str, kind: str, body: bytes, headroom_bytes: int = 0) -> bytes:
-    """Return `body`, or raise `RecordError` if it or the kind is too long."""
-    if len(body) > RECORD_BYTES_MAX + headroom_bytes:
+def _checked(handler: str, kind: str, value: bytes, headroom_bytes: int = 0) -> bytes:
+    """Return `value`, or raise `RecordError` if it or the kind is too long. The limit does not count the head."""
+    if (size := len(value) - _HEAD_BYTES) > RECORD_BYTES_MAX + headroom_bytes:
         raise RecordError(
-            f"task of handler {handler!r} is {len(body)} bytes, the limit is {RECORD_BYTES_MAX}: "
+            f"task of handler {handler!r} is {size} bytes, the limit is {RECORD_BYTES_MAX}: "
             "store the data elsewhere and send a reference"
         )
     if len(kind) > KIND_CHARACTERS_MAX:
@@ -227,7 +233,7 @@ def _checked(handler: str, kind: str, body: bytes, headroom_bytes: int = 0) -> b
             f"task of handler {handler!r} has a kind of {len(kind)} characters, the limit is "
             f"{KIND_CHARACTERS_MAX}: use a short category name, and pass data as arguments"
         )
-    return body
+    return value
 
 
 def decode_envelope(value: bytes | None) -> Envelope:
@@ -239,7 +245,7 @@ def decode_envelope(value: bytes | None) -> Envelope:
             f"the record has envelope version {value[2]}, this node reads up to version {VERSION}: upgrade this node"
         )
     try:
-        fields = msgpack.unpackb(value[3:], max_bin_len=RECORD_BYTES_MAX)
+        fields = msgpack.unpackb(value[3:])
     except Exception as error:  # msgpack raises several unrelated classes for broken bytes
         raise RecordError(f"the record's envelope is damaged: {type(error).__name__}") from error
     options: dict[str, Any] = {}
