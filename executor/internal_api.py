@@ -88,6 +88,7 @@ if TYPE_CHECKING:
     from quorate.executor.values.encoding.payload import CallShape as CallShape
     from quorate.executor.values.encoding.payload import call_shape as call_shape
     from quorate.executor.values.encoding.payload import decode_call as decode_call
+    from quorate.executor.values.encoding.payload import encode_lost as encode_lost
     from quorate.executor.values.encoding.payload import lost_value as lost_value
     from quorate.executor.values.encoding.payload import model_refusal as model_refusal
     from quorate.executor.values.encoding.payload import with_keyword as with_keyword
@@ -173,6 +174,7 @@ _NAMES = {  # module -> the names that it provides
         "CallShape",
         "call_shape",
         "decode_call",
+        "encode_lost",
         "lost_value",
         "model_refusal",
         "with_keyword",

@@ -31,11 +31,13 @@ from quorate.cluster.values.errors import (
     QuorateError,
     Refused,
     ResultGone,
+    ResultLost,
     TaskDead,
     Unavailable,
     WaitTimeout,
     WasCancelled,
 )
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
 from quorate.cluster.values.refusals import predecessor_refusal
 from quorate.cluster.values.similar_tasks import keys_of, select
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
@@ -434,6 +436,9 @@ def error_instead_of_result(status: TaskStatus) -> QuorateError | None:
             return TaskDead(f"task {key} expired before it could start")
     if status.result is None or (why := lost_value(status.result)) is None:
         return None
-    error = ResultGone(f"task {key} succeeded, but its result is not available: {why}")
+    text = f"task {key} succeeded, but its result is not available: {why}"
+    if status.result == LOST_RESULT:
+        return ResultLost(text)
+    error = ResultGone(text)
     error.__cause__ = ValueLost(why)
     return error

@@ -18,7 +18,7 @@ from django.utils.encoding import force_bytes
 from quorate.cluster.django_tasks import api
 from quorate.cluster.django_tasks.records import Run, from_dict, from_stored
 from quorate.cluster.django_tasks.result_ids import ResultId
-from quorate.cluster.values.errors import ResultGone
+from quorate.cluster.values.errors import ResultGone, ResultLost
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.views import DeadFilter
 from quorate.executor import PayloadError, decode_arguments
@@ -124,6 +124,8 @@ def _returned(client: Client, key: int) -> Run:
     """
     try:
         return from_dict(Run, client.result(key))
+    except ResultLost:
+        return Run()
     except ResultGone as gone:
         raise api.TaskResultDoesNotExist(str(gone)) from None
 

@@ -82,11 +82,15 @@ class WasCancelled(TaskDead):
 
 
 class ResultGone(QuorateError):
-    """The task succeeded, but its result has expired or could not be serialized.
+    """The task succeeded, but its result has expired, could not be serialized, or was lost in a crash.
 
     Do not run the task again unless that is safe. To avoid the error, fetch results sooner, raise the nodes'
     `--result-ttl-s`, or store the data elsewhere and return a reference to it.
     """
+
+
+class ResultLost(ResultGone):
+    """A check or an operator has confirmed the task's effect, but no run has stored a return value."""
 
 
 class WaitTimeout(QuorateError):

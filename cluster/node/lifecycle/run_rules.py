@@ -18,6 +18,7 @@ from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.lifecycle.suspects import Verdict, judge
 from quorate.cluster.node.lifecycle.task_store import TaskStore
 from quorate.cluster.node.lifecycle.timers import CHECK_FOR_S, check_again_s
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
 from quorate.consensus import Outcome
 from quorate.executor import Answer, Guarantee
 
@@ -70,7 +71,7 @@ class RunRules:
         answer = Answer.UNKNOWN if event.answer is Answer.NOT_DONE and task.unknown_why is not None else event.answer
         match answer:
             case Answer.DONE:
-                steps.mark(task, Outcome.DONE)
+                steps.store_result(task, LOST_RESULT)
             case _ if task.session != store.session:  # the session has ended, so the claim is lost
                 steps.claim_again(task)
             case _ if store.is_leaving(task):  # its partition was revoked, or the node is stopping

@@ -17,6 +17,7 @@ from quorate.cluster.kafka.writing.partitioner import KEY_BYTES
 from quorate.cluster.node.results.result_index import Span
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
 from quorate.cluster.values.log import records
 from quorate.cluster.values.log.topics import reading_group
 
@@ -52,7 +53,7 @@ class ResultChunks:
         for span, chunk in self.read(frozenset(unread), timeout_s):
             unread.remove(span)
             for key in chunk.keys() & wanted.keys():
-                newest[key] = max(chunk[key], newest.get(key, chunk[key]))
+                newest[key] = max(chunk[key], newest.get(key, chunk[key]), key=_rank)
         return {key: newest.get(key) for key, spans in wanted.items() if unread.isdisjoint(spans)}
 
     def read(self, spans: Set[Span], timeout_s: float) -> Iterator[tuple[Span, Chunk]]:
@@ -88,8 +89,13 @@ class ResultChunks:
         return {
             by_partition[number]: {
                 int.from_bytes(key, "big"): StoredResult(message.timestamp()[1], message.value() or b"")
-                for message in messages
+                for message in sorted(messages, key=lambda each: each.value() != LOST_RESULT)  # the last one wins
                 if len(key := message.key() or b"") == KEY_BYTES and self._accepts(message.value() or b"")
             }
             for number, messages in read_whole_spans(self._consumer, self._topic, ranges, timeout_s).items()
         }
+
+
+def _rank(result: StoredResult) -> tuple[bool, StoredResult]:
+    """Prefer the newest record, but any real result to `LOST_RESULT`."""
+    return result.value != LOST_RESULT, result

@@ -20,6 +20,8 @@ from typing import Any, NamedTuple
 
 from pyroaring import BitMap64
 
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
+
 VALUES_MAX = 100_000
 VALUES_BYTES_MAX = 64 * 1024 * 1024
 CHUNK_RECORDS = 1_000  # a lookup reads a whole chunk, which takes tens of milliseconds
@@ -135,7 +137,8 @@ class ResultIndex:
         found: dict[int, Found] = {}
         uncached: list[int] = []
         for key in keys:
-            if (cached := self._newer.get(key) or self._older.get(key)) is not None:
+            # A cached `LOST_RESULT` may hide the real result, which is then in a chunk.
+            if (cached := self._newer.get(key) or self._older.get(key)) is not None and cached[3] != LOST_RESULT:
                 found[key] = self.unless_expired(cached[1], cached[3], now_ms)
             elif key in self._keys or key < self._assumed_gone_below:
                 found[key] = Found(is_gone=True)  # unless a chunk has it

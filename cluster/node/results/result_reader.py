@@ -30,6 +30,7 @@ from quorate.cluster.node.results.saved_index import SavedIndex
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.envelope import keys_or_zeros
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
 from quorate.cluster.values.log import records
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import dead_topic, results_topic
@@ -105,9 +106,12 @@ class ResultReader:
     def fetch(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, Found]:
         """Return each key's newest result in its spans, or that it is gone. Keys not read in time are omitted."""
         newest, now_ms = self._chunks.newest(wanted, timeout_s), wall_clock_ms()
+        with self._lock:
+            is_complete = not self._has_backlog(self._results_topic)  # otherwise a real result may still turn up
         return {
             key: Found(is_gone=True) if stored is None else self._index.unless_expired(*stored, now_ms)
             for key, stored in newest.items()
+            if is_complete or stored is None or stored.value != LOST_RESULT
         }
 
     def dead_records(self, keys: Sequence[int], timeout_s: float) -> dict[int, DeadRecord]:

@@ -23,6 +23,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from quorate.cluster.values.dependencies import Dependencies
+from quorate.cluster.values.errors import ResultGone
 from quorate.cluster.values.formats.dead_record import Attempt, read_attempts
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import (
@@ -39,7 +40,7 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
-from quorate.executor.internal_api import FREE_RULES, SETBACK_RULES
+from quorate.executor.internal_api import FREE_RULES, SETBACK_RULES, class_names
 
 # The names of envelope options. `FAILURES`, imported above, is another: the number of failures by rule.
 HISTORY = "history"  # a list of [attempt, at_ms, node, error]
@@ -58,6 +59,8 @@ HEADROOM_BYTES = 32_000  # a copy may exceed the size limit of a new task by thi
 COPY_BYTES_MAX = RECORD_BYTES_MAX + HEADROOM_BYTES  # the rest of Kafka's 1,000,000 is for headers and dead records
 DEFAULT_POLICY = Retry()
 ORDERED_CANNOT_WAIT = "a task with an order_key cannot wait for other tasks, because it would hold back the later ones"
+RESULT_GONE = class_names(ResultGone)[0]
+INPUT_IS_GONE = "the task was not retried, because a retry cannot bring back a result"
 
 
 class Suspicion(NamedTuple):
@@ -161,6 +164,8 @@ class RetryPlanner:
         decision = decide(policy, fault, failures_of(envelope), self._random)
         if not isinstance(decision, Again):
             why = decision.why
+        elif not decision.rule and RESULT_GONE in fault.classes and DEPENDENCIES in envelope.options:
+            why = INPUT_IS_GONE  # any other task may submit new subtasks in its next attempt
         elif not (why := _why_too_large(envelope, fault, decision.rule)):
             return RetryDecision(after_s=decision.after_s, rule=decision.rule)
         reason = f"{why}; last error: {error}" if why else error

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from quorate import Client, Context, Limit, handler
+from quorate import Client, Context, Limit, checks, handler
 
 
 def noted(folder: str | Path) -> list:
@@ -34,6 +34,16 @@ def after_keys(context: Context) -> list[int]:
 def after_values(context: Context) -> list:
     with Client() as client:
         return client.group(context.after).values()
+
+
+@handler(guarantee="exactly-once", check=checks.callback(lambda: True), check_when="always")
+def after_paid_earlier() -> str:
+    return "receipt"
+
+
+@handler
+def after_values_with_retries(context: Context) -> list:
+    return after_values(context)
 
 
 @handler

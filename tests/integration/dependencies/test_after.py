@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate import AsyncClient, Client, DeadFilter, Refused, TaskDead, TaskState, WasCancelled
+from quorate import AsyncClient, Client, DeadFilter, Refused, ResultGone, TaskDead, TaskState, WasCancelled
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import AsyncMemoryClient, MemoryClient, in_memory
 from tests import waiting
@@ -75,6 +75,17 @@ def test_reused_options_keep_the_dependencies_of_an_iterator(client: Client) -> 
     parts = client.submit_many(after_part, [(1,), (2,)])
     for later in (client.options(after=iter(parts.keys)), client.options(after=[iter(parts.keys)])):
         assert [later.submit(after_keys).result(WITHIN_S) for _ in range(2)] == [list(parts.keys)] * 2
+
+
+def test_a_dependent_fails_once_if_a_check_has_completed_its_dependency_without_a_result(client: Client) -> None:
+    paid = client.submit(handlers.after_paid_earlier)
+    dependent = client.options(after=paid).submit(handlers.after_values_with_retries)
+    with pytest.raises(ResultGone, match="no run has stored a return value"):
+        paid.result(WITHIN_S)
+    with pytest.raises(TaskDead, match=f"cannot bring back a result.*task {paid.key} succeeded, but its result"):
+        dependent.result(WITHIN_S)
+    [dead] = (task for page in client.dead(DeadFilter(keys=(dependent.key,))) for task in page.tasks)
+    assert len(dead.attempts) == 1
 
 
 def test_a_task_after_no_tasks_runs_immediately(client: Client) -> None:

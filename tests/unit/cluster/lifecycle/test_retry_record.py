@@ -17,7 +17,7 @@ from quorate.cluster.node.retries.retry_record import (
     suspicion_of,
 )
 from quorate.cluster.values.dependencies import Dependencies, dependencies_of, encode_after
-from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.errors import RecordError, ResultGone
 from quorate.cluster.values.formats.dead_record import ATTEMPTS_MAX, decode_dead, encode_dead
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import RECORD_BYTES_MAX, TENANT, Envelope, decode_envelope, encode_envelope
@@ -26,7 +26,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.executor import Fault, Guarantee, Handler, Outcome, Retry, Status, Task
-from quorate.executor.retries import fault_of
+from quorate.executor.retries import class_names, fault_of
 
 pytestmark = pytest.mark.unit
 
@@ -215,3 +215,14 @@ def test_a_retry_waits_only_for_dependencies_that_the_attempt_before_it_has_name
         waits.append(queue_of(record, "low", DEFAULT_LANE).dependent)
     assert waits == [False, True, False]
     assert dependencies_of(record.options) == Dependencies(keys, attempt=2)
+
+
+@pytest.mark.parametrize(
+    ("is_dependent", "policy", "is_retried"),
+    [(True, Retry(), False), (True, Retry(on={ResultGone: Retry()}), True), (False, Retry(), True)],
+)
+def test_a_dependent_is_not_retried_for_a_missing_result(is_dependent: bool, policy: Retry, is_retried: bool) -> None:
+    options = {"dependencies": Dependencies(encode_after(7))} if is_dependent else {}
+    record = Envelope(handler="h", arguments=b"", options=options)
+    decision = retrying(policy).decide(record, Fault(class_names(ResultGone)), "ResultGone: task 7")
+    assert (decision.after_s is not None) == is_retried

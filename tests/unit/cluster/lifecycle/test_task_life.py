@@ -52,6 +52,7 @@ from quorate.cluster.node.lifecycle.run_rules import SUSPECTED
 from quorate.cluster.node.lifecycle.suspects import PROBATION_S, Interruption
 from quorate.cluster.node.lifecycle.task_life import Stray, TaskLife
 from quorate.cluster.node.retries.retry_record import Suspicion
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
@@ -156,10 +157,11 @@ def test_an_always_checked_task_is_checked_before_its_first_run() -> None:
 
 
 @pytest.mark.parametrize(("kind", "after"), [(ClaimKind.RECOVER, 0), (ClaimKind.GO, 1)])
-def test_a_task_that_may_have_run_is_checked_and_marked_if_done(kind: ClaimKind, after: int) -> None:
+def test_a_task_that_may_have_run_is_checked_and_marked_with_a_lost_result_if_done(kind: ClaimKind, after: int) -> None:
     flow = Flow(record(after=after))
     assert flow.handle(claimed(kind, 2)) == [Check(tasks=[task(2)])]
-    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE)) == execute(attempt=2)
+    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE)) == [StoreResults(keys=(1,), results=(LOST_RESULT,))]
+    assert flow.handle(WriteAcked(keys=[1])) == execute(attempt=2)
 
 
 def test_a_task_whose_check_is_returned_unstarted_releases_its_claim() -> None:
@@ -174,7 +176,7 @@ def test_after_a_lost_ledger_old_keys_are_checked_first_and_new_ones_are_not() -
     flow.core.lose_ledger(2)
     flow.handle(RecordsArrived(records=[record(), record(2, offset=11)]))
     assert flow.handle(claimed(ClaimKind.GO)) == [Check(tasks=[task(1)])]
-    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE)) == execute()
+    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE), WriteAcked(keys=[1])) == execute()
     assert flow.handle(claimed(ClaimKind.GO, key=2)) == [run(1, key=2)]
     flow = Flow()
     flow.core.lose_ledger(2)
@@ -198,7 +200,7 @@ def test_an_unknown_answer_for_one_key_repeats_the_round_unless_another_key_is_d
     assert flow.handle(CheckAnswered(key=1, answer=Answer.NOT_DONE)) == []
     assert flow.tick() == [Check(tasks=[task(1)._replace(key=9)])]
     flow.handle(CheckAnswered(key=1, answer=Answer.UNKNOWN))
-    flow.handle(CheckAnswered(key=1, answer=Answer.DONE))
+    flow.handle(CheckAnswered(key=1, answer=Answer.DONE), WriteAcked(keys=[1]))
     assert flow.core.state(1) is State.MARKING
 
 
@@ -284,7 +286,8 @@ def test_an_unwanted_task_that_may_have_had_its_effect_is_checked_before_it_is_c
         flow = Flow(record())
         flow.handle(CancelsChanged(keys={1}))
         assert flow.handle(claimed(ClaimKind.RECOVER, 2)) == [Check(tasks=[task(2)])]
-        assert flow.handle(CheckAnswered(key=1, answer=answer)) == execute(outcome, 2)
+        stored = [WriteAcked(keys=[1])] if answer is Answer.DONE else []
+        assert flow.handle(CheckAnswered(key=1, answer=answer), *stored) == execute(outcome, 2)
 
 
 @pytest.mark.parametrize("terms", [LEAST, MOST])
@@ -400,7 +403,7 @@ def test_a_suspect_is_dead_when_its_node_died_with_no_other_claim_unless_its_pol
 def test_an_exactly_once_task_is_checked_before_it_is_dead_lettered_as_poison() -> None:
     flow = Flow(suspect(terms=ONCE)._replace(interruption=Interruption(1, claims=1)))
     assert flow.handle(claimed(ClaimKind.RECOVER, 5)) == [Check(tasks=[task(5)])]
-    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE)) == execute(attempt=5)
+    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE), WriteAcked(keys=[1])) == execute(attempt=5)
 
 
 def test_a_suspect_is_not_blamed_for_a_session_that_the_node_outlived() -> None:
@@ -797,7 +800,7 @@ class RandomShell:
             case MarkClaimed(pairs=[(1, attempt)], outcome=outcome), _:
                 assert attempt == self.attempt
                 allowed = {
-                    "done": isinstance(self.last, RunsSucceeded | CheckAnswered),
+                    "done": isinstance(self.last, RunsSucceeded | WriteAcked),
                     "dead": isinstance(self.last, WriteAcked),
                     "cancelled": isinstance(self.last, RunsEnded),
                     "expired": isinstance(self.last, RunsEnded) and not self.is_recovered,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.node.results.result_index import Found, ResultIndex, Span, slack_s
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
 
 pytestmark = pytest.mark.unit
 
@@ -22,6 +23,12 @@ def test_a_result_is_known_until_its_time_is_over() -> None:
     seen.add(0, [(0, 1000, 7, b"r")], now_ms=1000)
     assert seen.find([7], now_ms=1000 + TTL_MS - 1)[7] == Found(b"r")
     assert seen.find([7], now_ms=1000 + TTL_MS)[7] == GONE
+
+
+def test_a_lost_result_is_not_served_from_the_cache_because_an_earlier_record_may_have_the_value() -> None:
+    seen = view()
+    seen.add(0, [(0, 1000, 7, b"r"), (1, 2000, 7, LOST_RESULT)], now_ms=2000)
+    assert seen.find([7], now_ms=2000)[7] == Found(spans=(Span(0, 0, 2),))
 
 
 def test_of_a_key_without_a_result_nothing_is_known() -> None:
