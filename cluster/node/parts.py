@@ -300,7 +300,7 @@ class Parts:
         delayed = DelayedTasks(kafka, prefix, ledger, is_replaced)  # lists them by due time
         dead = DeadTasks(kafka, dead_topic(prefix), ledger, self._results, submits, durable, core.others)
         stored_tasks = StoredTasks(kafka, prefix)  # finds the Kafka records of unfinished tasks
-        doubts = Doubts(ledger, stored_tasks, flow.envelope)  # lists the tasks that await an operator's decision
+        doubts = Doubts(ledger, stored_tasks, flow.envelope, durable, prefix)  # lists and resolves tasks in doubt
         changes = OperatorChanges(
             ledger,
             limits,

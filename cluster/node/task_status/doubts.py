@@ -16,12 +16,15 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dead_letters.dead_search import attempt_views
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.retries.retry_record import history_of
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
-from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.formats.envelope import Envelope
+from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.formats.envelope import Envelope, encode_key
+from quorate.cluster.values.formats.lost_result import LOST_RESULT
+from quorate.cluster.values.log.topics import results_topic
 from quorate.cluster.values.views import DoubtsPage, DoubtView, OvertakenPage, OvertakenView, ResolvedView
 from quorate.consensus import ClaimState, ConsensusError, Decision, Doubt, KeyService, Outcome
 
@@ -41,10 +44,19 @@ class Doubts:
         stored: Searches Kafka for the record of a task.
         in_memory: Returns the decoded record (`Envelope`) of a task that is in flight on this node, or None. It is
             tried first, because it avoids the search.
+        producer: Writes to the results topic of the cluster with this `prefix`.
     """
 
-    def __init__(self, ledger: KeyService, stored: StoredTasks, in_memory: Callable[[int], Envelope | None]) -> None:
+    def __init__(
+        self,
+        ledger: KeyService,
+        stored: StoredTasks,
+        in_memory: Callable[[int], Envelope | None],
+        producer: TaskProducer,
+        prefix: str,
+    ) -> None:
         self._ledger, self._stored, self._in_memory = ledger, stored, in_memory
+        self._producer, self._results_topic = producer, results_topic(prefix)
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
         self._logged_in_doubt = 0  # the number in doubt at the last call of `watch`
@@ -73,8 +85,12 @@ class Doubts:
         """Apply an operator's decision. Repeating a decision is not an error. Raises `Refused`, `Unavailable`."""
         if decision not in DECISIONS:
             raise Refused(f"unknown decision {decision[:20]!r} for a task in doubt: use executed or retry")
+        deadline = time.monotonic() + timeout_s
+        if DECISIONS[decision] is Decision.EXECUTED:
+            self._store_lost_results(keys, timeout_s / 2)
         with ledger_errors("quorate doubt list"):
-            decided = set(self._ledger.resolve(sorted(set(keys)), DECISIONS[decision], timeout_s=timeout_s))
+            left_s = max(0.1, deadline - time.monotonic())
+            decided = set(self._ledger.resolve(sorted(set(keys)), DECISIONS[decision], timeout_s=left_s))
         if decided:
             with self._lock:
                 self.counters[f"doubt_resolved_{decision}"] += len(decided)
@@ -83,6 +99,14 @@ class Doubts:
         if len(decided) < len(keys):
             self._await_ledger(BARRIER_S)
         return [ResolvedView(key=key, error="" if key in decided else self._why_not(key, decision)) for key in keys]
+
+    def _store_lost_results(self, keys: Sequence[int], timeout_s: float) -> None:
+        """Keep the results of those keys that are in doubt from reading as None. Raises `Unavailable`."""
+        if not self._ledger.in_doubt().keys() >= set(keys):
+            self._await_ledger(min(BARRIER_S, timeout_s / 2))
+        records = [(self._results_topic, encode_key(key), LOST_RESULT) for key in self._ledger.in_doubt().keys() & keys]
+        if records and (reason := next(filter(None, self._producer.produce_many(records, timeout_s=timeout_s)), None)):
+            raise Unavailable(f"the tasks are still in doubt, because Kafka is not available ({reason}): try again")
 
     def watch(self) -> None:
         """Log when the number of tasks in doubt rises or reaches zero. One thread calls this periodically."""

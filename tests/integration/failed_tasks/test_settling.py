@@ -17,13 +17,13 @@ from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.dependencies.verdict import DEAD_VALUE
-from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
-from quorate.cluster.values.log.topics import dead_topic, tasks_topic
+from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import UNIQUE_VALUE, TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
-from quorate.executor import encode_arguments
+from quorate.executor import encode_arguments, encode_value
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
 from tests.shared_broker import new_prefix
@@ -280,13 +280,22 @@ def test_keys_in_doubt_are_shown_and_an_operator_decides(harness: ClusterHarness
         assert (shown.key, shown.handler, shown.submitted_ms) == (done, "works", 17)
         assert shown.arguments == envelope.arguments
         assert harness.counted("in_doubt") == 2
+        # And one whose run had stored its result
+        [stored] = member.reserve(1)
+        member.claim([(stored, 0)])
+        member.doubt([stored], "the bank does not answer")
+        harness.store(results_topic(harness.prefix), encode_key(stored), encode_value("receipt"))
+        until(lambda: harness.counted("in_doubt") == 3, within_s=WITHIN_S)
         # When
-        first = harness.client.resolve_doubts([done, fine], "executed", who="tester")
+        first = harness.client.resolve_doubts([done, fine, stored], "executed", who="tester")
         second = harness.client.resolve_doubts([undone], "retry", who="tester")
         # Then
         assert [one.error for one in (first[0], *second)] == ["", ""]
         assert f"key {fine} is not in doubt" in first[1].error
         assert harness.client.status(done).state is TaskState.DONE
+        with pytest.raises(ResultGone, match="no run has stored a return value"):
+            harness.client.result(done, WITHIN_S)
+        assert harness.client.result(stored, WITHIN_S) == "receipt"
         [page] = harness.client.doubts()
         assert (page.doubts, page.total) == ((), 0)
         # And repeating a decision, as after a lost reply, is not an error
@@ -294,7 +303,7 @@ def test_keys_in_doubt_are_shown_and_an_operator_decides(harness: ClusterHarness
         assert harness.client.resolve_doubts([undone], "retry")[0].error == ""
         assert "the task has finished as done" in harness.client.resolve_doubts([done], "retry")[0].error
         counters = [harness.counted(f"doubt_resolved_{word}") for word in ("executed", "retry")]
-        assert counters == [1, 1]
+        assert counters == [2, 1]
     harness.client.resume("handler:works")
 
 
