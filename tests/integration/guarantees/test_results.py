@@ -11,7 +11,9 @@ from types import SimpleNamespace
 import grpc
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
+from typer.testing import CliRunner
 
+from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
@@ -268,3 +270,12 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str,
             reader.results.stop()
         producer.stop()
     assert [reader.errors for reader in readers] == [[]] * 4
+
+
+def test_doctor_warns_of_a_dependent_that_waits_longer_than_results_are_kept(tmp_path: Path, kafka: str) -> None:
+    with started(tmp_path, kafka, result_ttl_s=2.0) as harness:
+        key = harness.client.options(after=harness.client.reserve(1)).submit("nothing").key
+        warning = f"handler nothing: tasks wait for their dependencies, task {key} for"
+        until(
+            lambda: warning in CliRunner().invoke(app, ["doctor", "--api", harness.apis[0]]).output, within_s=WITHIN_S
+        )
