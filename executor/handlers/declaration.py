@@ -60,6 +60,7 @@ class Handler:
         has_own_workers: Whether the handler runs in workers of its own, with exactly `max_running` slots.
         limits: The named limits that its tasks use.
         on_dead: The name of the handler that is submitted when a task has failed permanently, or empty.
+        returns_none: Whether the function is annotated `-> None`, so that a crash cannot lose its result.
         source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:
@@ -86,6 +87,7 @@ class Handler:
     has_own_workers: bool = False
     limits: tuple[Limit, ...] = ()
     on_dead: str = ""
+    returns_none: bool = False
     source: Source = field(default=PLAIN, metadata=LOCAL)  # `LOCAL` fields are left out of `to_fields`
 
     def __post_init__(self) -> None:
@@ -170,6 +172,7 @@ class Handler:
             has_own_workers=False,
             limits=(),
             on_dead="",
+            returns_none=False,
         )
 
     def to_fields(self) -> list[object]:

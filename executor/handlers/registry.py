@@ -235,6 +235,7 @@ def handler(
             has_own_workers=concurrency is not None,
             limits=tuple(limits),
             on_dead=_dead_hook_name(handler_name, on_dead),
+            returns_none=signature.return_annotation in (None, "None"),
             module=getattr(target, "__module__", None) or "",
         )
         existing = _registered.get(handler_name)

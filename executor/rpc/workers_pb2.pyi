@@ -72,7 +72,7 @@ class WorkerWelcome(_message.Message):
     def __init__(self, protocol: _Optional[int] = ..., session: _Optional[str] = ..., is_resumed: _Optional[bool] = ..., silence_s: _Optional[float] = ..., return_s: _Optional[float] = ...) -> None: ...
 
 class HandlerTerms(_message.Message):
-    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module", "max_rate", "limits", "on_dead")
+    __slots__ = ("name", "version", "lane", "guarantee", "timeout_s", "max_running", "check", "retry", "parameters", "finishes_when_cancelled", "module", "max_rate", "limits", "on_dead", "returns_none")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
@@ -87,6 +87,7 @@ class HandlerTerms(_message.Message):
     MAX_RATE_FIELD_NUMBER: _ClassVar[int]
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     ON_DEAD_FIELD_NUMBER: _ClassVar[int]
+    RETURNS_NONE_FIELD_NUMBER: _ClassVar[int]
     name: str
     version: str
     lane: str
@@ -101,7 +102,8 @@ class HandlerTerms(_message.Message):
     max_rate: float
     limits: _containers.RepeatedCompositeFieldContainer[LimitTerms]
     on_dead: str
-    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ..., max_rate: _Optional[float] = ..., limits: _Optional[_Iterable[_Union[LimitTerms, _Mapping]]] = ..., on_dead: _Optional[str] = ...) -> None: ...
+    returns_none: bool
+    def __init__(self, name: _Optional[str] = ..., version: _Optional[str] = ..., lane: _Optional[str] = ..., guarantee: _Optional[str] = ..., timeout_s: _Optional[float] = ..., max_running: _Optional[int] = ..., check: _Optional[_Union[CheckOfHandler, _Mapping]] = ..., retry: _Optional[_Union[RetryTerms, _Mapping]] = ..., parameters: _Optional[str] = ..., finishes_when_cancelled: _Optional[bool] = ..., module: _Optional[str] = ..., max_rate: _Optional[float] = ..., limits: _Optional[_Iterable[_Union[LimitTerms, _Mapping]]] = ..., on_dead: _Optional[str] = ..., returns_none: _Optional[bool] = ...) -> None: ...
 
 class LimitTerms(_message.Message):
     __slots__ = ("name", "concurrency", "rate", "per", "scope", "weighted")

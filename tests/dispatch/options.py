@@ -83,7 +83,7 @@ ALSO_DRAWN = {"order_key": "order", "at_ms": "delay_s", "unique": "records"}
 ALSO_DRAWN |= dict.fromkeys(("debounce_key", "max_delay_s"), "Scenario.edits")
 ALSO_DRAWN |= dict.fromkeys(("after", "run_if", "on_dead"), "with_dependencies")
 NOT_SIMULATED = {
-    **dict.fromkeys(("name", "version", "module"), "it only describes the handler"),
+    **dict.fromkeys(("name", "version", "module", "returns_none"), "it only describes the handler"),
     "parameters": "tests/integration/dispatch covers nodes whose versions of a handler differ",
     "source": "`Scenario.remote` makes workers remote, and tests/contracts covers the other kinds",
     "unique_for_s": "it acts before a task is stored",

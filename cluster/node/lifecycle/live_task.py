@@ -23,12 +23,14 @@ class Terms:
         is_always_checked: Whether the check also runs before the first attempt (`check_when="always"`).
         settle_s: How long to wait before the check, so that the previous attempt's effect has become visible.
         deaths_max: The least number of recorded node deaths after which the task can be dead-lettered.
+        returns_none: Whether the handler has declared that it has no result.
     """
 
     guarantee: Guarantee
     is_always_checked: bool = False
     settle_s: float = 0.0
     deaths_max: int = DEATHS
+    returns_none: bool = False
 
 
 class Disposal(NamedTuple):

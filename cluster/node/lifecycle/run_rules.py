@@ -71,7 +71,7 @@ class RunRules:
         answer = Answer.UNKNOWN if event.answer is Answer.NOT_DONE and task.unknown_why is not None else event.answer
         match answer:
             case Answer.DONE:
-                steps.store_result(task, LOST_RESULT)
+                self.succeeded(task, None if task.record.terms.returns_none else LOST_RESULT)
             case _ if task.session != store.session:  # the session has ended, so the claim is lost
                 steps.claim_again(task)
             case _ if store.is_leaving(task):  # its partition was revoked, or the node is stopping

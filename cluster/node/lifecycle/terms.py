@@ -88,6 +88,7 @@ class HandlerTerms:
             # target system rejects a second effect, so there is no need to wait.
             settle_s=0.0 if check is None or check.is_fencing else check.settle_s,
             deaths_max=deaths_max,
+            returns_none=declared.returns_none,
         )
 
 

@@ -90,6 +90,7 @@ def _read_handler(terms: pb.HandlerTerms) -> Handler:
         retry=_read_retry(terms.retry) if terms.HasField("retry") else Retry(),
         limits=tuple(map(_read_limit, terms.limits)),
         on_dead=terms.on_dead,
+        returns_none=terms.returns_none,
     )
 
 
@@ -145,6 +146,7 @@ def handler_terms(handler: Handler) -> pb.HandlerTerms:
         parameters=handler.parameters,
         module=handler.module,
         on_dead=handler.on_dead,
+        returns_none=handler.returns_none,
         limits=[pb.LimitTerms(**asdict(limit)) for limit in handler.limits],
         check=None if check is None else _check_message(check),
         retry=pb.RetryTerms(

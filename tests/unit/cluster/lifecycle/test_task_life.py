@@ -164,6 +164,12 @@ def test_a_task_that_may_have_run_is_checked_and_marked_with_a_lost_result_if_do
     assert flow.handle(WriteAcked(keys=[1])) == execute(attempt=2)
 
 
+def test_a_task_of_a_handler_that_returns_none_has_no_result_to_lose() -> None:
+    flow = Flow(record(terms=replace(ONCE, returns_none=True)))
+    flow.handle(claimed(ClaimKind.RECOVER, 2))
+    assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE)) == execute(attempt=2)
+
+
 def test_a_task_whose_check_is_returned_unstarted_releases_its_claim() -> None:
     flow = Flow(record())
     assert flow.handle(claimed(ClaimKind.RECOVER, 2)) == [Check(tasks=[task(2)])]

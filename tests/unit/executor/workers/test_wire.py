@@ -28,6 +28,7 @@ def test_a_declaration_survives_the_way() -> None:
         version="3",
         is_async=True,
         max_running=4,
+        returns_none=True,
         retry=Retry(
             max_attempts=7, base_s=2.0, cap_s=30.0, on={"shop.Busy": Retry(max_attempts=99)}, never=("ValueError",)
         ),
