@@ -77,7 +77,7 @@ class ClusterBacklog:
         counts: The unfinished tasks of each handler and kind.
         lanes: The backlog of each lane. The extra entry `DELAYED` counts the tasks that are not due yet, and `PARKED`
             those that cannot run now: held tasks, and waiting tasks of a paused or missing handler.
-        tasks: Waiting and dispatched tasks by handler.
+        tasks: Waiting and dispatched tasks by handler, without those that wait for their dependencies.
         run_s: The mean run time of each measured handler.
         missing: Waiting tasks of each handler that no node has.
         filling: The handlers whose submits are refused, because they use the most memory in an index that is over its
@@ -141,6 +141,7 @@ class BacklogCounter:
                 missing[handler] += queue.waiting
         measured: dict[str, list[float]] = {}
         for node in nodes:
+            tasks -= _dependents(node.summary)
             for handler, run_s in node.run_s.items():
                 measured.setdefault(handler, []).append(run_s)
         return ClusterBacklog(
@@ -199,6 +200,15 @@ def add_counts(one: QueueCount, other: QueueCount) -> QueueCount:
     )
 
 
+def _dependents(summary: IndexSummary) -> Counter[str]:
+    """Return the number of tasks that wait for their dependencies, by handler."""
+    counts = Counter[str]()
+    for handler, reason, tasks in summary.reasons:
+        if reason.cause is Cause.AFTER:
+            counts[handler] += tasks
+    return counts
+
+
 def _handlers_filling(summary: IndexSummary) -> Iterable[str]:
     """Yield the handlers that use the most memory in an oversized index, until the rest fit in half of the limit."""
     if summary.index_bytes <= INDEX_BYTES_MAX:
@@ -206,9 +216,8 @@ def _handlers_filling(summary: IndexSummary) -> Iterable[str]:
     sizes = Counter[str]()
     for one in summary.counts:
         sizes[one.handler] += unfinished(one) * INDEX_BYTES_PER_TASK + one.queues * INDEX_BYTES_PER_QUEUE
-    for handler, reason, tasks in summary.reasons:
-        if reason.cause is Cause.AFTER:
-            sizes[handler] += tasks * INDEX_BYTES_PER_DEPENDENT
+    for handler, tasks in _dependents(summary).items():
+        sizes[handler] += tasks * INDEX_BYTES_PER_DEPENDENT
     rest = sizes.total()
     for handler, size in sizes.most_common():
         yield handler

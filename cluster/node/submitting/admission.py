@@ -5,10 +5,12 @@ A submit is refused if this estimate exceeds the limit:
     backlog_s = the handler's unfinished tasks x its mean run time / the slots of its lane on all nodes
 
 The numbers come from a snapshot of the cluster's backlog, which the caller passes to `update` periodically and which
-excludes delayed tasks. The tasks that this node has admitted since then are added, so a burst is noticed immediately.
+excludes delayed tasks and waiting dependents. The tasks that this node has admitted since then are added, so a burst is
+noticed immediately.
 
 A handler that has filled a node's index is refused regardless of the estimate. If the handler's run time is unknown or
-its lane has no slots, there is no estimate, and only the index limit applies.
+its lane has no slots, there is no estimate, and only the index limit applies. That limit does not apply to the retry of a
+dead task, because the tasks that fill the index may be waiting for it.
 """
 
 from __future__ import annotations
@@ -46,7 +48,9 @@ class Admission:
         self._admitted_by_handler = Counter()
         self._admitted_by_lane = Counter()
 
-    def admit(self, handler: str, lane: str, count: int, max_backlog_s: float) -> Submitted | None:
+    def admit(
+        self, handler: str, lane: str, count: int, max_backlog_s: float, *, is_retry: bool = False
+    ) -> Submitted | None:
         """Return None if `count` new tasks are accepted, and otherwise the answer that refuses them."""
         snapshot = self.seen
         tasks_at_snapshot = max(snapshot.tasks.get(handler, 0), self._min_tasks_by_handler.get(handler, 0))
@@ -56,7 +60,7 @@ class Admission:
         if backlog_s > max_backlog_s:
             why = f"{backlog_s:,.0f} s of work waiting, the limit is {max_backlog_s:,.0f} s"
             retry_after_s = max(backlog_s - max_backlog_s, RETRY_AFTER_MIN_S)
-        elif handler in snapshot.filling:  # the handlers that use the most memory in a full index
+        elif handler in snapshot.filling and not is_retry:
             why = f"a backlog that has pushed a node's index over its limit of {INDEX_BYTES_MAX >> 20} MiB"
             retry_after_s = RETRY_AFTER_FULL_INDEX_S
         else:

@@ -122,7 +122,7 @@ class Routes:
     def prepare_retry(self, envelope: Envelope, priority: str) -> tuple[str, bytes] | Submitted:
         """Return the topic and record for the retry of a dead task, or the refusal. Raises `RecordError`."""
         queue = queue_of(envelope, priority, str(self.lane_for(envelope.handler, envelope.kind)))
-        if refused := self.known.refuse_names(queue.handler, priority) or self._admit(queue, 1):
+        if refused := self.known.refuse_names(queue.handler, priority) or self._admit(queue, 1, is_retry=True):
             return refused
         options = {name: value for name, value in envelope.options.items() if name != TENANT}  # the header names it
         value = encode_envelope(replace(envelope, options=options), headroom_bytes=HEADROOM_BYTES)
@@ -155,6 +155,6 @@ class Routes:
         refused = None if is_delayed else self._admit(queue, count)
         return refused or Route(tasks_topic(self.prefix), header_of(queue), queue, options)
 
-    def _admit(self, queue: QueueId, count: int) -> Submitted | None:
+    def _admit(self, queue: QueueId, count: int, *, is_retry: bool = False) -> Submitted | None:
         with self._lock:
-            return self._admission.admit(queue.handler, queue.lane, count, self.max_backlog_s())
+            return self._admission.admit(queue.handler, queue.lane, count, self.max_backlog_s(), is_retry=is_retry)

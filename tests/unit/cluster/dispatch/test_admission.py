@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import replace
 
 import pytest
 
 from quorate.cluster.node.load.backlog_counts import FALLBACK_MS, BacklogCounter, ClusterBacklog, LaneLoad, NodeLoad
 from quorate.cluster.node.submitting.admission import Admission
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, INDEX_BYTES_PER_TASK, IndexSummary, QueueCount
+from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 
 pytestmark = pytest.mark.unit
 
@@ -109,6 +111,15 @@ def test_a_refusal_names_the_handler_its_lane_and_the_limit_and_spares_other_han
         "handler 'a' in lane cpu-short has 100 s of work waiting, the limit is 60 s: submit again in 40 s",
     )
     assert retry_after_s(made, "b", 60.0) is None
+
+
+def test_dependents_do_not_keep_out_the_retry_that_they_wait_for() -> None:
+    report = node(tasks("a", 1_000_001), index_bytes=INDEX_BYTES_MAX + 1)
+    waiting = Waiting("a", Reason(Cause.AFTER, ""), 1_000_000)
+    made = admission(report._replace(summary=replace(report.summary, reasons=[waiting])))
+    assert "over its limit" in made.admit("a", LANE, 1, 60.0).error
+    assert made.admit("a", LANE, 1, 60.0, is_retry=True) is None
+    assert "of work waiting" in made.admit("a", LANE, 1, 1.0, is_retry=True).error
 
 
 def test_a_burst_counts_until_the_reports_can_include_it() -> None:
