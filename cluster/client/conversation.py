@@ -431,7 +431,7 @@ def error_instead_of_result(status: TaskStatus) -> QuorateError | None:
             text = status.full_error or f"task {key} failed permanently and is in the dead-letter queue"
             return TaskDead(text, status.error_classes)
         case TaskState.CANCELLED:
-            return WasCancelled(f"task {key} was cancelled or purged")
+            return WasCancelled(status.error or f"task {key} was cancelled or purged")
         case TaskState.EXPIRED:
             return TaskDead(f"task {key} expired before it could start")
     if status.result is None or (why := lost_value(status.result)) is None:

@@ -78,11 +78,13 @@ from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
+from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.topics.deletion_audit import DeletionAudit
+from quorate.cluster.node.topics.lost_dependencies import LostDependencies
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade, has_legacy_topics
@@ -324,7 +326,6 @@ class Parts:
             flow.ledger_changed()
 
         ledger.on_change = ledger_changed
-        flow.follow_dead_letters(self._results.is_discarded)
         task_states = NodeTasks(  # answers queries about tasks' states and results
             core,
             self._flow,
@@ -338,6 +339,7 @@ class Parts:
         local_tasks = LocalTasks(settings.name, prefix, flow, executor)
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(core, local_tasks.reply)
+        jobs = Jobs(settings, ledger, self._results)
         parts_with_counters = (flow, submits, dead, doubts, scheduler, scanner, missing, self._history)
         self.api = ApiComponents(
             ledger=ledger,
@@ -354,10 +356,11 @@ class Parts:
                 self._history,
                 submits,
                 peer_queries,
-                is_discarded=self._results.is_discarded,
+                jobs,
                 deletions=self._audit.since_key,
             ),
             cancels=Cancels(settings.name, ledger, core.cancels, self._history),
+            jobs=jobs,
             dead=dead,
             delayed=delayed,
             doubts=doubts,
@@ -394,7 +397,9 @@ class Parts:
             is_settled=self._results.is_settled,
             watch=watch,
         )
-        topic_chores = TopicChores(core, settled, self._ownership, watch, self._audit)
+        self._lost_dependencies = LostDependencies(core, flow, self._results, self._audit)
+        watch.on_replaced.append(self._lost_dependencies.topics_replaced)
+        topic_chores = TopicChores(core, settled, self._ownership, watch, self._audit, self._lost_dependencies)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         cluster_limit_shares = SharedTotals(limits, ledger, executor, flow, failed=failed)
         purged_delays = PurgedDelays(core, delay_lookup, delayed, self._history)
@@ -446,6 +451,7 @@ class Parts:
     def _start_reading(self, lost_below: int) -> None:
         """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
         self._flow.lose_ledger(lost_below)  # only records the boundary
+        self._lost_dependencies.lose_ledger(lost_below)
         self._audit.audit_before_reading()
         self._start(Start.CAUGHT_UP)
         self._partition_keeper.start()  # it outlives the services, to hand over their partitions

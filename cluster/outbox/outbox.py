@@ -122,7 +122,8 @@ class Outbox:
         Returns:
             The task's key, or `None` if no node issued one within a second. In that case the task is still written, the
             relay assigns a key, and the handler can read it from `context.key`. If the `unique` value already has a
-            task, only that task runs, and the returned key is never used. For a debounced task, the result is `None`.
+            task, only that task runs, and the returned key is cancelled, although it still works in `after`. For a
+            debounced task, the result is `None`.
 
         Raises:
             Refused: The connection is unsupported or has no open transaction, the arguments cannot be serialized, or an
@@ -165,7 +166,7 @@ class Outbox:
 
         Returns:
             The keys, for `Client.group`, or `None` if no node issued them in time. The tasks are written either way.
-            The key of a task that already exists in the `unique_scope` is never used.
+            A task that already exists in the `unique_scope` is a duplicate, as for `submit`.
 
         Raises:
             Refused: The connection or a task is invalid, as for `submit`.

@@ -18,7 +18,9 @@ from quorate.cluster.rpc.mirror import add_all, fill, read
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.configuration.addresses import parse_addresses
 from quorate.cluster.values.configuration.api_roles import Role
+from quorate.cluster.values.dependencies import AFTER_KEYS_MAX
 from quorate.cluster.values.errors import Refused, SettingsError
+from quorate.cluster.values.formats.envelope import KEY_MAX
 from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import OutputView
 from quorate.cluster.values.views import (
@@ -48,6 +50,7 @@ from quorate.cluster.values.views import (
 
 MEMBER_CHANGE_S = 20.0  # timeout; a joining node first receives the whole replicated state
 SCAN_S = 15.0  # timeout; a node scans part of a topic, and may have to write records
+JOB_S = 120.0  # timeout; a node reads all unfinished records
 METHODS = pb.DESCRIPTOR.services_by_name["Quorate"].methods_by_name
 
 
@@ -103,6 +106,11 @@ def _keys_or_all(request: Any) -> None:
         check_count(request.keys)
 
 
+def _job_keys(request: Any) -> None:
+    if not 1 <= len(request.keys) <= AFTER_KEYS_MAX or not 0 < min(request.keys) <= max(request.keys) <= KEY_MAX:
+        raise Refused(f"a job is searched from 1 to {AFTER_KEYS_MAX:,} valid task keys")
+
+
 def _dead_filter(request: Any) -> None:
     if selected := [*request.filter.keys, *request.filter.places]:
         check_count(selected)
@@ -146,6 +154,19 @@ _TABLE = (
     OperatorCall("FindUnique", "find_unique", None, "key", role=Role.READ),
     OperatorCall("FindAlias", "find_alias", None, "key", role=Role.READ),
     OperatorCall("RetryDead", "retry_dead", attempt_s=SCAN_S, is_change=True),
+    OperatorCall(
+        "Dependents", "dependents", None, "keys", is_list=True, attempt_s=JOB_S, role=Role.READ, check=_job_keys
+    ),
+    OperatorCall(
+        "DeadDependencies",
+        "dead_dependencies",
+        None,
+        "keys",
+        is_list=True,
+        attempt_s=JOB_S,
+        role=Role.READ,
+        check=_job_keys,
+    ),
     OperatorCall("Output", "output", OutputView, "output", role=Role.READ),
     OperatorCall("Dead", "dead", DeadPage, attempt_s=SCAN_S, role=Role.READ, check=_dead_filter),
     OperatorCall("SettleDead", "settle_dead", SettledPage, attempt_s=SCAN_S, is_change=True, check=_dead_filter),

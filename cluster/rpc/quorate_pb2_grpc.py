@@ -220,6 +220,16 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadResponse.FromString,
                 _registered_method=True)
+        self.Dependents = channel.unary_unary(
+                '/quorate.v1.Quorate/Dependents',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.JobRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.JobResponse.FromString,
+                _registered_method=True)
+        self.DeadDependencies = channel.unary_unary(
+                '/quorate.v1.Quorate/DeadDependencies',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.JobRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.JobResponse.FromString,
+                _registered_method=True)
         self.DeadOfTenant = channel.unary_unary(
                 '/quorate.v1.Quorate/DeadOfTenant',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.DeadRequest.SerializeToString,
@@ -491,6 +501,20 @@ class QuorateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Dependents(self, request, context):
+        """The unfinished tasks that wait for the given ones, directly or indirectly. Cancel them in the order of the response.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeadDependencies(self, request, context):
+        """The tasks in the dead-letter queue that the given dead tasks need. Retry them in the order of the response.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def DeadOfTenant(self, request, context):
         """Use these names for a request that has a `tenant`. A node before 0.5 would ignore that field, but refuses them.
         """
@@ -723,6 +747,16 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.RetryDead,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.RetryDeadResponse.SerializeToString,
+            ),
+            'Dependents': grpc.unary_unary_rpc_method_handler(
+                    servicer.Dependents,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.JobRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.JobResponse.SerializeToString,
+            ),
+            'DeadDependencies': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeadDependencies,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.JobRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.JobResponse.SerializeToString,
             ),
             'DeadOfTenant': grpc.unary_unary_rpc_method_handler(
                     servicer.DeadOfTenant,
@@ -1852,6 +1886,60 @@ class Quorate:
             '/quorate.v1.Quorate/RetryDead',
             cluster_dot_rpc_dot_quorate__pb2.RetryDeadRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.RetryDeadResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Dependents(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/Dependents',
+            cluster_dot_rpc_dot_quorate__pb2.JobRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.JobResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeadDependencies(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/DeadDependencies',
+            cluster_dot_rpc_dot_quorate__pb2.JobRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.JobResponse.FromString,
             options,
             channel_credentials,
             insecure,

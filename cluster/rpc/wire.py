@@ -65,6 +65,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True):
                 if value != default:
                     setattr(one, name, value)
+            if task.unique and task.key:
+                one.is_key_known = True
             if task.debounce_key:
                 one.priority = DEBOUNCED_PREFIX + task.priority
             elif task.after:
@@ -104,6 +106,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         trace=message.trace,
         metadata=message.metadata,
         awaits_handler=message.awaits_handler,
+        is_key_known=message.is_key_known,
         **values,
     )
 

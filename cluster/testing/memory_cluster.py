@@ -12,7 +12,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
-from quorate.cluster.node.dependencies.reports import awaited_by
+from quorate.cluster.node.dependencies import job_graph
+from quorate.cluster.node.dependencies.reports import awaited_by, dependencies_view, dependents_view
 from quorate.cluster.node.descriptions import describe, describe_finished
 from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
 from quorate.cluster.node.limits import limit_pauses
@@ -167,6 +168,20 @@ class MemoryCluster(MemoryQueues):
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         return [self.tasks.cancel(key) for key in keys]
 
+    def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        return job_graph.all_dependents(keys, self._dependents(), self._ledger)
+
+    def dead_dependencies(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        def packed_of_dead(some: Sequence[int]) -> dict[int, bytes]:
+            found = self._dead.envelopes(some, even_if_settled=keys)
+            return {key: job_graph.packed_dependencies(envelope) for key, envelope in found.items()}
+
+        return job_graph.dead_dependencies(keys, packed_of_dead, self._ledger)
+
+    def _dependents(self) -> dict[int, bytes]:
+        tasks = self.tasks.unfinished.items()
+        return {key: job_graph.packed_dependencies(decode_envelope(task.value)) for key, task in tasks}
+
     def free_unique(self, value: str, *, who: str, timeout_s: float) -> int:
         """Free an idempotency key for reuse, and return the key of the task that had it."""
         return self.tasks.free_unique(value)
@@ -230,11 +245,19 @@ class MemoryCluster(MemoryQueues):
         ).runs
         task = self.tasks.unfinished.get(key)
         envelope = None if task is None else decode_envelope(task.value)
-        awaited = None if envelope is None else awaited_by(envelope, self._ledger, self.tasks.discarded.__contains__)
+        awaited = None if envelope is None else awaited_by(envelope, self._ledger)
         if awaited is not None:
             unsubmitted = [each for each in awaited.keys if not self.tasks.has(each)]
             awaited = awaited._replace(statuses=list(map(self.tasks.status, awaited.keys)), unsubmitted=unsubmitted)
         facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs, awaited=awaited, envelope=envelope)
+        if status.state is TaskState.DEAD:
+            envelope = self._dead.envelopes([key], even_if_settled=[key]).get(key)
+        if envelope is not None:
+            facts = replace(
+                facts, dependencies=dependencies_view(envelope, self._ledger, lambda keys: self.count(keys)[0])
+            )
+        if status.state not in (TaskState.DONE, TaskState.CANCELLED, TaskState.EXPIRED):
+            facts = replace(facts, dependents=dependents_view(key, self._dependents(), self._ledger, is_complete=True))
         view = explain_view(replace(facts, description=self._description(status)), utc_offset_s)
         if status.state is TaskState.WAITING and self.tasks.paused_until_ms(key):
             return replace(view, whys=(LIMIT_PAUSED,))

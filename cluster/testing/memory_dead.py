@@ -6,7 +6,7 @@ key.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 
 from quorate.cluster.node.dead_letters.dead_search import (
@@ -16,17 +16,17 @@ from quorate.cluster.node.dead_letters.dead_search import (
     retry_of_dead,
     validate_request,
 )
-from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
+from quorate.cluster.node.dependencies.links import retry_link
+from quorate.cluster.node.dependencies.losses import DISCARDED
+from quorate.cluster.node.dependencies.verdict import awaiting_retries
 from quorate.cluster.testing.memory_tasks import MemoryTasks
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
-from quorate.cluster.values.formats.envelope import encode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.task import Submitted
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import SingleLedger
-
-FOREVER_MS = 1 << 61
 
 
 class MemoryDead:
@@ -36,6 +36,7 @@ class MemoryDead:
         self._ledger, self._now_ms = ledger, now_ms
         self._records: list[StoredRecord] = []
         self._settled: set[int] = set()
+        self._unsettled: set[int] = set()
 
     def page(self, chosen: DeadFilter, *, with_arguments: bool) -> DeadPage:
         views = [found.view if with_arguments else replace(found.view, arguments=None) for found in self._find(chosen)]
@@ -45,7 +46,8 @@ class MemoryDead:
         """Retry or discard the chosen dead tasks. Each retry is stored in `tasks` under a new key."""
         validate_request(chosen, verb)
         looked = len(self._records)
-        views = [self._settle(Verb(verb), found, who, tasks) for found in self._find(chosen)]
+        page = {found.view.key: found for found in self._find(chosen)}
+        views = [self._settle(Verb(verb), found, who, tasks, page) for found in page.values()]
         return SettledPage(tasks=tuple(views), cursor="", looked=looked, total=looked)
 
     def retry_corrected(self, key: int, new_key: int, arguments: bytes, *, who: str, tasks: MemoryTasks) -> None:
@@ -53,26 +55,37 @@ class MemoryDead:
         found, submit = corrected(self._find(DeadFilter(keys=(key,))), key, arguments)
         if isinstance(refusal := tasks.refusal_or_options(submit), Submitted):
             raise Refused(refusal.error)
-        self._settle(Verb.RETRY, found, who, tasks, new_key)
+        self._settle(Verb.RETRY, found, who, tasks, (), new_key)
 
-    def _settle(self, verb: Verb, found: FoundDead, who: str, tasks: MemoryTasks, new_key: int = 0) -> SettledView:
+    def envelopes(self, keys: Sequence[int], *, even_if_settled: Container[int]) -> dict[int, Envelope]:
+        """Return the envelopes of those of these tasks that are in the dead-letter queue."""
+        return {
+            found.view.key: found.envelope
+            for found in self._find(DeadFilter(keys=tuple(keys)))
+            if found.envelope is not None and (not found.view.settled or found.view.key in even_if_settled)
+        }
+
+    def _settle(
+        self, verb: Verb, found: FoundDead, who: str, tasks: MemoryTasks, page: Container[int], new_key: int = 0
+    ) -> SettledView:
         view = found.view
         if view.settled:
             return found.already_settled()
         if verb is Verb.RETRY and found.envelope is not None:
             new_key = new_key or self._ledger.reserve(1).start
-            self._ledger.bind(f"{DEAD_VALUE}{view.key}", new_key, FOREVER_MS, now_ms=self._now_ms())
-            envelope = awaiting_retries(found.envelope, self._ledger, self._settled.__contains__)
+            tasks.link(retry_link(view.key, new_key, self._now_ms()))
+            envelope = awaiting_retries(found.envelope, self._ledger, self._unsettled, page)
             tasks.store(new_key, encode_envelope(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
             if found.alias:
                 tasks.aliases[found.alias] = new_key
         else:
-            tasks.discarded.add(view.key)
+            tasks.lost[view.key] = DISCARDED
         settlement = Settlement(
             verb=verb, place=view.place, who=who or "unknown", at_ms=self._now_ms(), new_key=new_key
         )
         self.append(view.key, encode_settlement(settlement))
         self._settled.add(view.key)
+        self._unsettled.remove(view.key)
         tasks.wake_dependents(view.key)
         return found.settled_view(new_key)
 
@@ -90,5 +103,6 @@ class MemoryDead:
 
     def append(self, key: int, value: bytes) -> None:
         """Append an encoded record: a dead task, or the settlement of one."""
+        self._unsettled.add(key)
         partition, offset = 0, len(self._records)
         self._records.append(StoredRecord(partition, offset, self._now_ms(), encode_key(key), value))

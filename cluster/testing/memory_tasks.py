@@ -21,6 +21,7 @@ from functools import partial
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
 from quorate.cluster.node.dependencies.dead_hooks import hook_envelope
+from quorate.cluster.node.dependencies.links import Link, duplicate_link
 from quorate.cluster.node.dependencies.verdict import Cancel, Fail, Replace, Start, Wait, WaitForRetry, judge, rewritten
 from quorate.cluster.node.lifecycle.events import (
     CancelsChanged,
@@ -48,7 +49,7 @@ from quorate.cluster.node.retries.retry_record import (
     setbacks_of,
 )
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
-from quorate.cluster.node.task_status.claim_status import STATES, claimed_status
+from quorate.cluster.node.task_status.claim_status import STATES, claimed_status, ended_status
 from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.testing.memory_bursts import MemoryBursts
@@ -140,8 +141,8 @@ class MemoryTasks:
         # For each order digest, the keys of its unfinished tasks, oldest first. The inner dict is an ordered set.
         self._keys_by_order: dict[int, dict[int, None]] = {}
         self._due: list[tuple[int, int]] = []  # a heap of (due time, key); some of the tasks may have finished since
-        self._dependents: dict[int, list[int]] = {}  # the blocked keys, by the key that each watches
-        self.discarded: set[int] = set()  # the dead tasks that were discarded
+        self._dependents: dict[int, dict[int, None]] = {}  # the blocked keys, by the keys that they watch
+        self.lost: dict[int, str] = {}  # the dead tasks that were discarded
         self.aliases: dict[str, int] = {}
         self._results: dict[int, bytes] = {}
         self._dead_letters: dict[int, StoreDead] = {}
@@ -174,6 +175,10 @@ class MemoryTasks:
             until_ms = unique_until_ms(task, due_ms or now_ms)
             owner_key = self._ledger.bind(UNIQUE_VALUE + task.unique, key, until_ms, now_ms=now_ms)
             if owner_key != key:
+                if task.is_key_known and not self.has(key):
+                    self.link(duplicate_link(key, owner_key, until_ms, now_ms))
+                    self._ledger.perform(operations.cancel([key]))
+                    self.wake_dependents(key)
                 return Submitted(key=owner_key, was_bound=True)
         if key not in self.unfinished and self._ledger.outcome(key) is None:  # a repeated submit is the same task
             self.store(key, value, task.priority, task.when_due, due_ms)
@@ -211,19 +216,24 @@ class MemoryTasks:
             self._keys_by_order.setdefault(stored.order_digest, {})[key] = None
         self._judge(stored)
 
+    def link(self, link: Link) -> None:
+        self._ledger.confirm(link.value, self._ledger.bind(*link, now_ms=self._now_ms()))
+
     def wake_dependents(self, key: int) -> None:
         """Judge the tasks that wait for `key` again, because it has finished, or was retried or discarded."""
         for task in filter(None, map(self.unfinished.get, self._dependents.pop(key, ()))):
-            self._judge(task)
+            if task.is_blocked:
+                self._judge(task)
 
     def _judge(self, task: StoredTask) -> None:
         """Queue a task, unless its dependencies block or cancel it."""
         envelope, task.is_blocked = decode_envelope(task.value), False
         dependencies = dependencies_of(envelope.options)
-        match verdict := judge(dependencies, self._ledger, self.discarded.__contains__) if dependencies else Start():
-            case Wait(key=key) | WaitForRetry(key=key):
+        match verdict := judge(dependencies, self._ledger, self.lost) if dependencies else Start():
+            case Wait() | WaitForRetry():
                 task.is_blocked = True
-                self._dependents.setdefault(key, []).append(task.key)
+                for key in [verdict.key] if isinstance(verdict, Wait) else verdict.keys:
+                    self._dependents.setdefault(key, {})[task.key] = None
                 if envelope.expires_ms:
                     heapq.heappush(self._due, (envelope.expires_ms, task.key))
             case Cancel():
@@ -461,7 +471,9 @@ class MemoryTasks:
                 return TaskStatus(
                     key=key, state=state, error=dead_letter.reason, error_classes=tuple(dead_letter.classes)
                 )
-            result = self._results.get(key, ENCODED_NONE) if with_result and state is TaskState.DONE else None
+            if state is not TaskState.DONE:
+                return ended_status(key, state, self._ledger)
+            result = self._results.get(key, ENCODED_NONE) if with_result else None
             return TaskStatus(key=key, state=state, result=result)
         task = self.unfinished.get(key)
         if task is None:

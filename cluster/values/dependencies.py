@@ -108,10 +108,10 @@ def why_not_after(task: NewTask, key_end: int = KEY_MAX + 1) -> str:
     return ""
 
 
-def highest_dependency(task: NewTask) -> int:
-    """Return the highest key in `after`, or 0 if it is empty or invalid."""
+def highest_key(after: bytes) -> int:
+    """Return the highest of these encoded keys, or 0 if there are none or they are invalid."""
     try:
-        return max((run[-1] for run in key_runs(task.after)), default=0)
+        return max((run[-1] for run in key_runs(after)), default=0)
     except ValueError:
         return 0
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping
 from difflib import get_close_matches
 from hashlib import blake2b
 
-from quorate.cluster.values.dependencies import Dependencies, highest_dependency, why_not_after
+from quorate.cluster.values.dependencies import Dependencies, highest_key, why_not_after
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.envelope import (
     ALIAS,
@@ -182,7 +182,7 @@ def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitt
 
 def refuse_after(task: NewTask, high_water: int, *, is_behind: bool = False) -> Submitted | None:
     """Return a refusal if the task's dependencies are invalid or not known to have been issued. See `refuse_key`."""
-    if is_behind and (highest := highest_dependency(task)) >= high_water:
+    if is_behind and (highest := highest_key(task.after)) >= high_water:
         error = f"this node cannot yet tell whether key {highest} was issued: submit the task again"
         return Submitted(key=task.key, error=error, code="unavailable")
     reason = why_not_after(task, high_water)

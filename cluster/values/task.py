@@ -67,6 +67,8 @@ class NewTask:
         module: The module that defines the submitted function, or empty if the handler was given by name.
         metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192. Nodes of version 0.2.0 drop them.
         awaits_handler: Accept the task even if no node has its handler. It then waits for that handler.
+        is_key_known: Other tasks may have `key` in their `after`, so it must lead to the original if this task is a
+            duplicate. A client sets this for every task that it is given with a key.
     """
 
     handler: str
@@ -77,6 +79,7 @@ class NewTask:
     module: str = field(default="", compare=False)
     metadata: bytes = b""
     awaits_handler: bool = False
+    is_key_known: bool = field(default=False, compare=False)
     priority: str = option("normal", "Priority within the lane: high, normal or low.")
     kind: str = option("", "Category of the handler's work whose cost is measured separately.")
     unique: str = option("", "Idempotency key: submits with the same value are one task and get the same key.")

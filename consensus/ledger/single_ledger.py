@@ -104,6 +104,15 @@ class SingleLedger:
         winner: int = self._bindings.apply([Opcode.BIND, value, key, until_ms], self._context(now_ms))[0]
         return winner
 
+    def confirm(self, value: str, key: int) -> None:
+        """Confirm the binding of a unique value, if it is bound to this key.
+
+        Args:
+            value: The unique value.
+            key: The key that `bind` returned.
+        """
+        self._bindings.apply([Opcode.CONFIRM, value, key], self._context(0))
+
     def binding(self, value: str) -> Binding | None:
         """Return the binding of a unique value as `(key, until_ms, confirmed)`, or `None` if it is not bound.
 

@@ -30,7 +30,13 @@ class Changes:
         self.boot_clock_error_ms = 0
 
     def start(self, name: str, *, is_voter: bool = True, is_special: bool = False) -> None:
-        self._world.nodes[name] = Node(self._world, name, is_voter=is_voter, is_special=is_special)
+        if self._world.restores.is_stopped:
+            self._world.after(0.5, partial(self.start, name, is_voter=is_voter, is_special=is_special))
+        else:
+            self._world.nodes[name] = Node(self._world, name, is_voter=is_voter, is_special=is_special)
+
+    def restore(self, _: Node) -> None:
+        self._world.restores.begin()
 
     def limit(self, node: Node) -> None:
         """Lower the node's share of a limit on PLAIN for a while."""

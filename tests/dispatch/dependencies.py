@@ -1,122 +1,28 @@
-"""Tasks that run after others, and the hooks of dead tasks: their scenarios, invariants and mutants."""
+"""Tasks that run after others, and the hooks of dead tasks: their scenarios and mutants."""
 
 from __future__ import annotations
 
 import math
 import random
-from collections.abc import Iterator
 from dataclasses import replace
 from itertools import count
-from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+from unittest.mock import patch
 
-from quorate.cluster.node.dependencies import dead_hooks, verdict
+from quorate.cluster.node.dependencies import dead_hooks, links, losses, verdict
 from quorate.cluster.node.dispatch import dependents
 from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.values.dependencies import IF_DEAD, dependencies_of
-from quorate.cluster.values.formats.envelope import Envelope
-from quorate.cluster.values.log.queues import QueueId
-from quorate.consensus import KeySet, Outcome, operations
+from quorate.cluster.node.topics import ledger_rebuild
+from quorate.consensus import KeySet
+from quorate.executor import Retry
 from quorate.executor.internal_api import unpack_keys
 from tests.dispatch.mutant import Mutant
-from tests.dispatch.scenario import GARBAGE, LIMITED, ONCE, PLAIN, RENAMED, SPECIAL, Change, Scenario, Submit
+from tests.dispatch.restores import DOWN_S, Searcher
+from tests.dispatch.scenario import FAULTS, GARBAGE, LIMITED, ONCE, PLAIN, RENAMED, SPECIAL, Change, Scenario, Submit
 
-if TYPE_CHECKING:
-    from tests.dispatch.world import World
-
-DEAD = (Outcome.DEAD, Outcome.ABANDONED)
-
-
-class DependencyChecker:
-    """Judges from the leader's ledger and the operator's actions. Its methods return what is wrong, or ""."""
-
-    def __init__(self, world: World) -> None:
-        self._world = world
-        self._retries: dict[int, int] = {}
-        self._forgiven: dict[int, set[int]] = {}  # for each retry, the tasks that were dead when it was made
-        self._hooks: dict[int, set[int]] = {}  # by dead key
-
-    def _outcome(self, key: int) -> Outcome | None:
-        return self._world.ledger.machine.executed.outcome(key)
-
-    def _lineage(self, key: int) -> Iterator[int]:
-        """Yield the key, and those of its retries in turn."""
-        while key:
-            yield key
-            key = self._retries.get(key, 0)
-
-    def retry(self, key: int, new_key: int, envelope: Envelope) -> Envelope:
-        """Take the steps of `DeadTasks` for an operator's retry, and return the envelope from which it is made."""
-        world = self._world
-        if not any(task.after for task in world.submits.values()):
-            return envelope
-        self._forgiven[new_key] = {
-            each for each in world.submits if self._outcome(each) in DEAD and not world.operator.is_discarded(each)
-        }
-        machine = world.ledger.machine
-        reads = SimpleNamespace(
-            executed_in=machine.executed.within, outcome=self._outcome, binding=machine.bindings.get
-        )
-        envelope = verdict.awaiting_retries(envelope, reads, self._retries.__contains__)
-        self._retries[key] = new_key
-        world.ledger.decide(operations.bind(f"{verdict.DEAD_VALUE}{key}", new_key, 1 << 50))
-        return envelope
-
-    def stored(self, key: int, queue: QueueId, envelope: Envelope) -> None:
-        """Let the general invariants check a hook that a node has stored."""
-        found = dependencies_of(envelope.options)
-        if found is not None and found.run_if == IF_DEAD and key not in self._world.submits:
-            after = unpack_keys(found.keys)
-            self._hooks.setdefault(after[0], set()).add(key)
-            hook = Submit(envelope.handler, self._world.now, tenant=queue.tenant, after=after, run_if=IF_DEAD)
-            self._world.submits[key] = hook
-
-    def is_held(self, task: Submit) -> bool:
-        """Return whether the task's dependencies keep it from starting."""
-        if task.run_if == "succeeded":
-            return any(self._outcome([*self._lineage(key)][-1]) is not Outcome.DONE for key in task.after)
-        return not self._is_met(task.run_if, task.after)
-
-    def _is_met(self, run_if: str, keys: tuple[int, ...]) -> bool:
-        outcomes = set(map(self._outcome, keys))
-        is_met = {
-            "succeeded": outcomes <= {Outcome.DONE},
-            "failed": outcomes - {Outcome.DONE},
-            IF_DEAD: outcomes & {*DEAD},
-        }
-        return None not in outcomes and bool(is_met.get(run_if, True))
-
-    def fault_at_start(self, key: int, after: bytes) -> str:
-        """`after` has the keys that the handler is given."""
-        task, given = self._world.submits[key], unpack_keys(after)
-        self._world.invariants.checks["dependent started"] += bool(given)
-        self._world.invariants.checks["dependency replaced"] += given != task.after
-        self._world.invariants.checks["hook started"] += task.run_if == IF_DEAD
-        if len(given) != len(task.after) or any(
-            new not in self._lineage(old) for old, new in zip(task.after, given, strict=True)
-        ):
-            return f"wrong dependencies: key {key} has {given} instead of {task.after}"
-        if given and not self._is_met(task.run_if, given):
-            return f"dependency not met: key {key} runs if {task.run_if}, after {list(map(self._outcome, given))}"
-        return ""
-
-    def outcomes_without_a_run(self, key: int) -> set[Outcome]:
-        task = self._world.submits[key]
-        if task.run_if != "succeeded":
-            return set() if self._is_met(task.run_if, task.after) else {Outcome.CANCELLED}
-        failed = {each for old in task.after for each in self._lineage(old) if self._outcome(each) is not Outcome.DONE}
-        return {Outcome.DEAD} if failed - self._forgiven.get(key, set()) else set()
-
-    def fault_at_end(self) -> str:
-        world = self._world
-        for key, task in world.submits.items():
-            hooks = self._hooks.get(key, set())
-            if len(hooks) > 1 and sum(world.invariants.starts[hook] > 0 for hook in hooks) > 1:
-                return f"two hooks: key {key} has {hooks}"
-            is_declared = task.handler not in (GARBAGE, RENAMED) and world.handlers[task.handler].on_dead
-            if is_declared and self._outcome(key) in DEAD and not hooks:
-                return f"no hook: key {key} of {task.handler} is dead"
-        return ""
+RUN_IFS = ("succeeded", "succeeded", "finished", "failed")
+LARGE_BYTES = 880_000
+MANY_KEYS = 40_000  # in no order, which takes 80 kB
 
 
 def with_dependencies(base: Scenario) -> Scenario:
@@ -128,12 +34,83 @@ def with_dependencies(base: Scenario) -> Scenario:
         is_free = task.handler != GARBAGE and not task.order and task.prompt_s == math.inf
         if keys and is_free and chance.random() < share:
             after = tuple(chance.choices(keys, k=chance.choice((1, 1, 3, 20))))
-            run_if = chance.choice(("succeeded", "succeeded", "finished", "failed"))
+            run_if = chance.choice(RUN_IFS)
             submits[key - 1] = task._replace(after=after, run_if=run_if)
         keys += [key] * (task.handler != GARBAGE and task.last_step != "append")
     hooks = {PLAIN: ONCE, SPECIAL: PLAIN, LIMITED: SPECIAL} if has_hooks else {}
     handlers = {name: {**base.handlers.get(name, {}), "on_dead": hook} for name, hook in hooks.items()}
-    return replace(base, submits=submits, handlers={**base.handlers, **handlers})
+    return replace(
+        base, submits=_with_duplicates(base, submits) if share else submits, handlers={**base.handlers, **handlers}
+    )
+
+
+def _with_duplicates(base: Scenario, submits: list[Submit], share: float = 0.1) -> list[Submit]:
+    """Turn some tasks into duplicates from the outbox, and let some others replace themselves."""
+    chance, keys, changed = random.Random(f"duplicates {base.seed}"), list[int](), list[Submit]()
+    for key, task in enumerate(submits, 1):
+        is_free = keys and task.handler in (PLAIN, ONCE) and not task.order and task.prompt_s == math.inf
+        if is_free and (luck := chance.random()) < share:
+            changed.append(Submit(PLAIN, task.at_s, duplicate_of=chance.choice(keys)))
+        elif is_free and luck < 2 * share and "batch" not in base.handlers.get(task.handler, ()):
+            changed.append(task._replace(replaced_by=tuple(chance.choices(keys, k=chance.choice((1, 3))))))
+        else:
+            changed.append(task)
+        keys += [key] * (task.handler not in (GARBAGE, RENAMED) and task.last_step != "append")
+    return changed
+
+
+def jobs(seed: int, *, is_restored: bool | None = None) -> Scenario:
+    """Return jobs with failing parts and records of real sizes, which an operator repairs, cancels or restores.
+
+    Tasks are submitted in the order of their keys. The last ones have keys from before a restore, and come after it.
+    """
+    chance, submits = random.Random(f"jobs {seed}"), list[Submit]()
+    is_restored = chance.random() < 0.5 if is_restored is None else is_restored
+    fault_s, tasks = chance.uniform(0.7, 4.0), chance.choice((8, 24))
+    for key in range(1, tasks + 1):
+        after = chance.choices(range(1, key), k=chance.choice((1, 2, 5))) if key > 3 and chance.random() < 0.7 else ()
+        submits.append(
+            Submit(
+                chance.choice((PLAIN, PLAIN, ONCE)),
+                at_s=key / 100 + (fault_s + DOWN_S) * (key > tasks - 3),
+                run_s=chance.choice((0.001, 0.05, 0.05, 3.0)),
+                failures=chance.choice((0, 0, 0, 1, 2)),
+                has_result=chance.random() < 0.3,
+                size=LARGE_BYTES if chance.random() < 0.03 else 10,
+                after=tuple(after),
+                run_if=chance.choice(RUN_IFS) if after else "succeeded",
+            )
+        )
+    if chance.random() < 0.15:  # each is within its limit, but they do not fit into one record
+        many = tuple(chance.choices((1, 3), k=MANY_KEYS))
+        submits[4] = Submit(
+            PLAIN, submits[4].at_s, replaced_by=many, next_size=chance.choice((10, LARGE_BYTES + 19_000))
+        )
+    actions = chance.choices(("drain", "restart", "join", *FAULTS), k=chance.choice((0, 0, 1, 2)))
+    changes = [Change(chance.uniform(0, fault_s), action, chance.randrange(2)) for action in actions]
+    changes.append(Change(fault_s if is_restored else fault_s / 4, "restore" if is_restored else "cancel_job"))
+    retry = chance.choice((None, None, Retry(max_attempts=2)))
+    base = Scenario(
+        seed=seed,
+        submits=(),
+        changes=changes,
+        nodes=chance.choice((2, 3)),
+        partitions=chance.choice((1, 3)),
+        cache_bytes=chance.choice((0, 8 << 20)),
+        lag_s=chance.choice((0.002, 0.02, 0.15)),
+        handlers={PLAIN: {"retry": retry, "on_dead": chance.choice((ONCE, ""))}, ONCE: {"retry": retry}},
+        retries_dead=True,
+        discards=chance.choice((0.001, 0.3)),
+    )
+    return replace(base, submits=_with_duplicates(base, submits))
+
+
+def restored(seed: int) -> Scenario:
+    return jobs(seed, is_restored=True)
+
+
+def repaired(seed: int) -> Scenario:
+    return jobs(seed, is_restored=False)
 
 
 def fan_in(seed: int) -> Scenario:
@@ -187,6 +164,18 @@ def _open_without_gates(self: Index, opened: Any, now: float) -> None:
             self.give_back(subqueue.origin, taken)
 
 
+def _any_binding(key: int, ledger: Any) -> int:
+    return binding.key if (binding := ledger.binding(links.link_value(key))) else 0
+
+
+def _links_only_if_succeeded(found: Any, **reads: Any) -> Any:
+    result = _judge(found, **reads)
+    if isinstance(result, verdict.Replace) and found.run_if != "succeeded":
+        with patch.object(verdict, "replacements", lambda *_: {}):
+            return _judge(found._replace(retryable=b""), **reads)
+    return result
+
+
 class _UniqueValue:
     def __format__(self, _: str) -> str:
         return f"{next(_numbers)}:"
@@ -200,6 +189,14 @@ DEPENDENCY_MUTANTS = {
     "a-dependent-is-not-woken": Mutant((KeySet, "add", lambda *_: None), "idle wait", fan_in),
     "a-chain-waits-for-ticks": Mutant((dependents.Dependents, "has_news", lambda _: False), "started late", chain),
     "a-retry-does-not-wait": Mutant((verdict, "awaiting_retries", lambda task, *_: task), "wrong outcome", fan_in),
+    "links-need-run-if-succeeded": Mutant(
+        (dependents, "judge", _links_only_if_succeeded), "link not followed", repaired
+    ),
+    "an-unconfirmed-link-counts": Mutant((links, "linked_key", _any_binding), "never drained", repaired),
+    "a-discard-is-not-noticed": Mutant((losses.LossSearch, "_discarded", lambda *_: {}), "never drained", repaired),
+    "a-lost-outcome-is-awaited": Mutant((losses.LossSearch, "_vanished", lambda *_: {}), "never drained", restored),
+    "a-queued-task-counts-as-lost": Mutant((Searcher, "live_keys", lambda _: ()), "wrong outcome", restored),
+    "links-are-not-rebuilt": Mutant((ledger_rebuild, "links_in", lambda _: ()), "wrong outcome", restored),
     "a-hook-is-not-bound": Mutant((dead_hooks, "HOOK_VALUE", _UniqueValue()), "two hooks", dying),
     "a-hook-does-not-wait": Mutant((dependents, "judge", lambda *_, **__: verdict.Start()), NOT_MET, dying),
 }

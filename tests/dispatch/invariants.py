@@ -28,7 +28,7 @@ from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
 from quorate.executor import Guarantee, Task
-from tests.dispatch.dependencies import DependencyChecker
+from tests.dispatch.dependency_checker import DependencyChecker
 from tests.dispatch.limits import PURGED_TENANT, LimitChecker
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, POISON, PURGED, RENAMED, TENANT_LIMIT
 from tests.dispatch.successes import SuccessChecker
@@ -144,7 +144,7 @@ class Invariants:
             claim = task.lease if node.life.holds(task.key)[0] == task.attempt else 0
             if claim:
                 self._check_claim(task)
-            if fault := self.dependencies.fault_at_start(task.key, task.after):
+            if fault := self.dependencies.fault_at_start(task.key, task.after, node.flow.envelope(task.key)):
                 raise Violation(fault)
             self.successes.started(task.key)
             self.runs.append(Run(task.key, node, claim))
@@ -297,12 +297,20 @@ class Invariants:
     def is_finished(self, key: int) -> bool:
         if self._world.submits[key].handler == GARBAGE:
             return key in self._world.kafka.dead
-        return key in self._world.ledger.machine.executed
+        return key in self._world.ledger.machine.executed or key in self._world.restores.lost
+
+    def ledger_restored(self) -> None:
+        """Forget what the ledger has forgotten. Attempts are numbered again, and their tasks marked again."""
+        self.checks["ledger restored"] += 1
+        self._attempts.clear()
+        self._marks.clear()
 
     def check_outcomes(self) -> None:
         if fault := self.dependencies.fault_at_end():
             raise Violation(fault)
         for key, submit in self._world.submits.items():
+            if key in self._world.restores.lost:
+                continue
             outcome = self._world.ledger.machine.executed.outcome(key)
             if outcome not in self._allowed_outcomes(key) or (
                 outcome is Outcome.DONE and not self.has_taken_effect(key)
@@ -324,6 +332,8 @@ class Invariants:
         world, submit = self._world, self._world.submits[key]
         if submit.handler == GARBAGE or submit.last_step == "append":
             return {None}
+        if submit.duplicate_of:
+            return {Outcome.CANCELLED}
         allowed: set[Outcome | None] = {
             {PURGED: Outcome.CANCELLED, POISON: Outcome.DEAD}.get(submit.handler, Outcome.DONE)
         }

@@ -13,9 +13,11 @@ from functools import partial
 from itertools import count
 from typing import TYPE_CHECKING
 
+from pyroaring import BitMap64
+
 from quorate.cluster.node.retries.retry_record import with_claim_required
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.checkpoint import Pointer, encode_checkpoint, find_checkpoint
+from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, encode_checkpoint, find_checkpoint
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
 from quorate.cluster.values.formats.log_record import (
@@ -63,6 +65,13 @@ class Partition:
     unfinished: dict[int, tuple[int, int]] = field(default_factory=dict)
     last_offset: dict[tuple[int, int], int] = field(default_factory=dict)
 
+    def resumption(self) -> tuple[int, Checkpoint | None]:
+        """Return the first offset that may be unfinished, and the checkpoint that covers some of those."""
+        start, pointer = max(self.committed, self.first), self.pointer
+        if pointer is None or pointer.position <= start:
+            return start, None
+        return start, find_checkpoint(pointer, (value for _, value in self.records[pointer.first :]), start)
+
     def read(self, first: int, stop: int, bytes_max: int) -> tuple[list[RecordGroup], int]:
         """Return the records of a range, and the offset at which reading stopped."""
         rows, stop = [], min(stop, len(self.records))
@@ -86,6 +95,7 @@ class Kafka:
         self.partitions = [Partition() for _ in range(world.scenario.partitions)]
         self.tier: dict[int, tuple[bytes, QueueId, bytes]] = {}
         self.dead: dict[int, tuple[int, bytes]] = {}
+        self.settlements: dict[int, bytes] = {}
         self.results: set[int] = set()
         self.latest_after: Counter[int] = Counter()
         self.numbers = count(1)
@@ -101,6 +111,21 @@ class Kafka:
             self._world.at(self.down_until_s, partial(self.when_up, request, node), node)
         else:
             request()
+
+    def unfinished_records(self) -> list[Record]:
+        """Return the keys and envelopes that a new owner would read, and those in the tier."""
+        found = [(key, value) for key, _, value in self.tier.values()]
+        for partition in self.partitions:
+            start, checkpoint = partition.resumption()
+            offsets = [offset for queue in checkpoint.queues for offset in queue.offsets] if checkpoint else []
+            offsets += range(checkpoint.position if checkpoint else start, len(partition.records))
+            for key, value in (partition.records[offset] for offset in offsets if offset >= start):
+                with suppress(RecordError):
+                    found.append((key, decode_logged(TOPIC, value)[1]))
+        return found
+
+    def unfinished_keys(self) -> BitMap64:
+        return BitMap64(int(key.hex(), 16) for key, _ in self.unfinished_records())
 
     def number_of(self, key: bytes) -> int:
         return int(key.hex(), 16) % len(self.partitions)
@@ -295,10 +320,8 @@ class Scanner:
         )
 
     def _open(self, number: int, grant: Grant) -> _Assignment:
-        partition, checkpoint = self._partitions[number], None
-        start, pointer = max(partition.committed, partition.first), partition.pointer
-        if pointer is not None and pointer.position > start:
-            checkpoint = find_checkpoint(pointer, (value for _, value in partition.records[pointer.first :]), start)
+        partition = self._partitions[number]
+        (start, checkpoint), pointer = partition.resumption(), partition.pointer
         if grant.epoch > 1 and start < len(partition.records):
             self._world.invariants.checks["rescan" if checkpoint is None else "rescan from checkpoint"] += 1
         name = LogPartition(TOPIC, number, next(self._world.kafka.numbers))

@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.cancels.cancels_table import CancelsTable, acknowledge
+from quorate.cluster.node.dependencies.links import Link
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable, evict_command
 from quorate.cluster.node.permits.permits_table import PermitsTable
@@ -41,16 +42,37 @@ class Ledger:
     """The leader. `renewed_s` has the time of each open session's last renewal."""
 
     def __init__(self, world: World) -> None:
-        self._world, self.table, self.orders, self.cancels = world, PartitionsTable(), OrderTable(), CancelsTable()
-        self.permits = PermitsTable()
-        self.machine = _machine(self.table, self.orders, self.cancels, self.permits)
-        self.entries: list[bytes] = []
+        self._world = world
+        self._load([])
         self.proposers = count(LEADER + 1)
         self.renewed_s: dict[int, float] = {}
         self.elected_s = 0.0
         self._sessions: dict[str, int] = {}
         self.append([Opcode.OPEN_SESSION, "leader", 1])
         self.append(acknowledge(1, 2**31, ()))  # the leader's own session runs no tasks
+
+    def _load(self, entries: list[bytes]) -> None:
+        self.table, self.orders, self.cancels, self.permits = (
+            PartitionsTable(),
+            OrderTable(),
+            CancelsTable(),
+            PermitsTable(),
+        )
+        self.machine, self.entries = _machine(self.table, self.orders, self.cancels, self.permits), entries
+        for entry in entries:
+            self.machine.apply(entry, 1)
+
+    def restore(self, share: float) -> None:
+        """Keep only this share of the log, and the leader's two first entries. The sessions in it end."""
+        self._load(self.entries[: max(2, int(share * len(self.entries)))])
+        self._sessions = {}
+        self.renewed_s = {number: 0.0 for number, each in self.machine.sessions.items() if each.open and number > 1}
+        for session in list(self.renewed_s):
+            self.close(session)
+
+    def link(self, link: Link) -> None:
+        self.decide(operations.bind(*link))
+        self.decide(operations.confirm(link.value, link.key))
 
     def open(self, proposer: int, name: str) -> int:
         self.close(self._sessions.get(name, 0))
@@ -225,6 +247,9 @@ class Replica(KeyReads):
             self._world.after(AGAIN_S, self._apply, self._node)
             return
         self._is_following = False
+        self.catch_up()
+
+    def catch_up(self) -> None:
         for entry in self._world.ledger.entries[self._applied :]:
             self._machine.apply(entry, 1)
             self._applied += 1

@@ -23,6 +23,7 @@ from tests.dispatch.deliveries import Deliveries
 from tests.dispatch.invariants import Violation
 from tests.dispatch.kafka import PREFIX, Delayer, Producer, Scanner
 from tests.dispatch.ledger import Replica
+from tests.dispatch.restores import Searcher
 from tests.dispatch.workers import Workers
 from tests.life_invariants import check_invariants
 
@@ -86,7 +87,7 @@ class Node:
         self.life, self._deliveries = self.flow._tasks.life, Deliveries(world.ledger.machine)
         self.life.handle = self._handle
         self.keys.on_change = self.flow.ledger_changed
-        self.flow.follow_dead_letters(world.operator.is_discarded)
+        Searcher(world, self)
         self.keys.table.on_change = self.keep_soon
         world.after(0.0, self._chores, self)
         self._turn_in(0.0)

@@ -101,6 +101,7 @@ class State:
     absent: set[str] = field(default_factory=set)
     are_limits_known: bool = True
     settles_s: float = 0.0
+    lost_keys: dict[int, str] = field(default_factory=dict)
     parents: dict[int, QueueId] = field(default_factory=dict)
 
     def knows_limits(self, handler: str) -> bool:
@@ -124,8 +125,8 @@ class State:
     def waiting_parents(self) -> dict[int, QueueId]:
         return self.parents
 
-    def is_discarded(self, key: int) -> bool:
-        return False
+    def lost(self) -> dict[int, str]:
+        return self.lost_keys
 
     def lane(self, queue: QueueId) -> str:
         return "io-short"

@@ -17,9 +17,13 @@ from quorate.cluster.node.cancels.cancel_answer import (
 from quorate.cluster.node.cancels.cancels import MARK_WAIT_S
 from quorate.cluster.node.cancels.cancels_table import unwanted
 from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
+from quorate.cluster.node.dependencies.job_graph import all_dependents, packed_dependencies
+from quorate.cluster.node.dependencies.links import retry_link
 from quorate.cluster.node.limits.renames import Rename
-from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_envelope, encode_key
+from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES
+from quorate.cluster.values.dependencies import IF_DEAD
+from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement, Verb, decode_dead, encode_settlement
+from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of, queue_of
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.cluster.values.task import CancelState
@@ -38,13 +42,13 @@ PATIENCE_S = 3.0
 POLL_S = 0.02
 RETRIES_MAX = 2
 EXPENSIVE = 500
+UNUSED_KEY = 9999
 
 
 class Operator:
     def __init__(self, world: World) -> None:
         self._world = world
         self.resolved: set[int] = set()
-        self._retried: set[int] = set()
         self.open_cancels = 0  # the calls that have not been answered
         self.pausing = LimitPausing(world)
 
@@ -89,41 +93,77 @@ class Operator:
                 world.trace(f"the operator resolves {key}: {decision.name}")
                 self.resolved.add(key)
                 world.ledger.decide(operations.resolve([key], decision))
-            for key in sorted(self.to_retry(), key=lambda key: world.kafka.dead[key][0]):  # partition by partition
-                self._retry(key)
+            keys = sorted(self.to_retry(), key=lambda key: world.kafka.dead[key][0])  # partition by partition
+            if world.scenario.discards:
+                keys = world.chance.sample(keys, min(len(keys), world.chance.choice((1, 3, 99))))
+            for key in keys:
+                if world.scenario.discards and world.chance.random() < world.scenario.discards:
+                    self._discard(key)
+                else:
+                    self._retry(key, keys)
 
     def to_retry(self) -> list[int]:
         world, outcome = self._world, self._world.ledger.machine.executed.outcome
         return [
             key
             for key in (world.kafka.dead if world.scenario.retries_dead else ())
-            if key not in self._retried and (submit := world.submits[key]).handler not in (GARBAGE, POISON)
+            if key not in world.kafka.settlements and (submit := world.submits[key]).handler not in (GARBAGE, POISON)
             if len(submit.retry_of) < RETRIES_MAX and outcome(key) in (Outcome.DEAD, Outcome.ABANDONED)
         ]
 
-    def is_discarded(self, key: int) -> bool:
-        """The operator discards the dead tasks that were retried often enough."""
-        return key in self._world.kafka.dead and len(self._world.submits[key].retry_of) >= RETRIES_MAX
+    def dead_letters(self) -> set[int]:
+        """Return the unsettled keys. The dead tasks that were retried often enough count as discarded."""
+        kafka, submits = self._world.kafka, self._world.submits
+        return {key for key in kafka.dead.keys() - kafka.settlements.keys() if len(submits[key].retry_of) < RETRIES_MAX}
 
-    def _retry(self, key: int) -> None:
+    def _settle(self, key: int, verb: Verb, new_key: int = 0) -> None:
+        settlement = Settlement(verb=verb, place="0:0", who="operator", at_ms=self._world.wall_ms, new_key=new_key)
+        self._world.kafka.settlements[key] = encode_settlement(settlement)
+
+    def _discard(self, key: int) -> None:
+        """Discard a dead task, perhaps after a retry that bound its key and did not reach Kafka."""
+        world = self._world
+        world.trace(f"the operator discards {key}")
+        world.invariants.checks["dead task discarded"] += 1
+        if world.chance.random() < 0.5:
+            world.ledger.decide(operations.bind(*retry_link(key, UNUSED_KEY, world.wall_ms)))
+        self._settle(key, Verb.DISCARD)
+
+    def _retry(self, key: int, page: Collection[int]) -> None:
         world, dead = self._world, decode_dead(self._world.kafka.dead[key][1])
         assert isinstance(dead, DeadRecord)
         old, new_key = world.submits[key], len(world.submits) + 1
         world.invariants.retries(key, waiting=self.to_retry())
         world.trace(f"the operator retries {key} as {new_key}")
-        self._retried.add(key)
-        envelope = world.invariants.dependencies.retry(key, new_key, decode_envelope(dead.value))
+        envelope = world.invariants.dependencies.retry(key, new_key, decode_envelope(dead.value), page)
+        self._settle(key, Verb.RETRY, new_key)
         envelope = retry_of_dead(envelope, key, world.wall_ms)
         failures = max(0, old.failures - world.invariants.own_failures[key])
         submit = world.submits[new_key] = old._replace(
             at_s=world.now, failures=failures, expires_s=0.0, last_step="confirm", retry_of=(key, *old.retry_of)
         )
-        value = header_of(queue_of(envelope, old.priority, DEFAULT_LANE)) + encode_envelope(envelope)
+        value = header_of(queue_of(envelope, old.priority, DEFAULT_LANE)) + encode_envelope(
+            envelope, headroom_bytes=HEADROOM_BYTES
+        )
         store = partial(world.kafka.store, TOPIC, encode_key(new_key), value)
         world.after(0.0, partial(world.submit_in_order, new_key, submit, store) if submit.order else store)
 
     def cancel_expensive(self, _: Node) -> None:
         self._cancel([key for key, submit in self._world.submits.items() if submit.cost > EXPENSIVE], is_forced=False)
+
+    def cancel_job(self, _: Node) -> None:
+        """Cancel a task with all that wait for it."""
+        world, stored = self._world, dict[int, bytes]()
+        for raw_key, value in world.kafka.unfinished_records():
+            if not world.invariants.is_finished(key := decode_key(raw_key)):
+                stored[key] = stored.get(key) or packed_dependencies(decode_envelope(value))
+        if heads := sorted(
+            key for key, packed in stored.items() if not packed and world.submits[key].run_if != IF_DEAD
+        ):
+            head = world.chance.choice(heads)
+            dependents = all_dependents([head], stored, world.invariants.dependencies.reads)
+            world.invariants.dependencies.cancelled_together({head, *dependents})
+            self._cancel([*dependents, head], is_forced=False)
 
     def cancel_delayed(self, _: Node) -> None:
         """Cancel the delayed tasks that are not due yet."""

@@ -13,7 +13,7 @@ from typing import Any
 from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
-from tests.dispatch.dependencies import with_dependencies
+from tests.dispatch.dependencies import jobs, with_dependencies
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
 from tests.dispatch.quotas import crowded, quotas
 from tests.dispatch.scenario import (
@@ -283,6 +283,8 @@ def any_scenario(seed: int) -> Scenario:
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
     shapes += recovering, ambushed, bystander, sharing, quotas, crowded
     shape = shapes[seed % len(shapes)]
+    if shape in (combined, ambushed) and seed // len(shapes) % 3 == 2:
+        return jobs(seed)
     if shape is cancelling and seed // len(shapes) % 2:
         return cancelling_while_cut(seed) if seed % 3 else cancelling_at_takeover(seed)
     return (

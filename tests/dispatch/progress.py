@@ -30,7 +30,7 @@ IDLE_S = REASON_LAG_S = 2.0
 LEDGER_DELAYS = 6  # added to both, for the steps of a claim, a permit and a handover
 RECENT_S = 0.3  # a node that has started a call this recently is not idle
 BACK_OFF_S, GAUGES_S = 10.0, 5.0  # how late an executor may notice that its workers can start, or that memory is free
-TOPOLOGY = (*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restart", "join", "drain")
+TOPOLOGY = (*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restart", "join", "drain", "restore")
 
 
 class Progress:
@@ -226,7 +226,7 @@ class Progress:
             case Cause.ORDER:
                 return any(task.order for task in queued.values() if task.handler == handler)
             case Cause.AFTER:  # like a purged task, a cancelled one is counted until the sweep has read it
-                return any(task.after and world.invariants.dependencies.is_held(task) for task in tasks)
+                return any(map(world.invariants.dependencies.is_held, tasks))
             case Cause.CHECK:
                 claims = (
                     world.ledger.machine.claims.get(key) for key, task in queued.items() if task.handler == handler

@@ -32,7 +32,9 @@ class Submit(NamedTuple):
     `order` stands for its order key. Its submitter may die after the step `last_step`, "append" or "store". A run
     `fails_by` "raise", "raise late" (after its effect), "crash" or "hang". It
     ignores interruptions if it `is_stubborn`. Its check cannot tell with the probability
-    `unknown`. `retry_of` has the dead tasks before it. The fields from `priority` on are the options of `NewTask`.
+    `unknown`. `retry_of` has the dead tasks before it. A row of the outbox that is a `duplicate_of` another task is never
+    stored. With `replaced_by`, the first run waits for those tasks, as `Task.replace` does, and leaves arguments of
+    `next_size` bytes. The fields from `priority` on are the options of `NewTask`.
     """
 
     handler: str
@@ -51,6 +53,9 @@ class Submit(NamedTuple):
     is_stubborn: bool = False
     unknown: float = 0.0
     retry_of: tuple[int, ...] = ()
+    duplicate_of: int = 0
+    replaced_by: tuple[int, ...] = ()
+    next_size: int = 10
     priority: str = "normal"
     kind: str = ""
     guarantee: str = ""
@@ -121,6 +126,7 @@ class Scenario:
     has_duplicate_due_tasks: bool = False  # whether both an evicted owner and the new one receive a due task
     remote: Collection[str] = ()
     retries_dead: bool = False
+    discards: float = 0.0  # if not 0, dead tasks are settled one by one in any order, and this share is discarded
     handlers: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     returns: float = 0.04
     calls_max: float = float("inf")
@@ -137,7 +143,7 @@ class Scenario:
     @property
     def has_only_poison(self) -> bool:
         """Whether nodes die only of poison tasks, so that no harmless task may be blamed."""
-        return not self.fault_step and not self._has(*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS)
+        return not self.fault_step and not self._has(*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restore")
 
     @property
     def is_connected(self) -> bool:

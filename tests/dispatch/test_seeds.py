@@ -127,6 +127,20 @@ def test_retrying_a_dead_part_and_its_dependents_completes_the_job(first_seed: i
     )
 
 
+def test_every_dependent_ends_when_jobs_are_repaired_cancelled_or_restored(first_seed: int) -> None:
+    results = [play(dependencies.jobs(first_seed + seed)) for seed in range(16)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+    cases = (
+        "duplicate linked",
+        "task replaced",
+        "dead task discarded",
+        "job cancelled",
+        "ledger restored",
+        "lost dependency",
+    )
+    assert first_seed or [case for case in cases if not any(result.checks[case] for result in results)] == []
+
+
 @pytest.mark.parametrize("failures", [1, 2])
 def test_a_dead_task_has_one_hook_whenever_its_node_crashes(failures: int) -> None:
     results = [play(dependencies.dying(step, failures)) for step in range(play(dependencies.dying(0)).steps + 1)]

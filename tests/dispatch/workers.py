@@ -281,6 +281,10 @@ class Worker(Runner):
             world.after(run_s, partial(self._kill_node, call), self)
         elif first.handler in world.down:
             world.after(OUTAGE_CALL_S, partial(self._end, call, ERROR), self)
+        elif fault := world.invariants.dependencies.replacement(first.key, node.flow.envelope(first.key)):
+            world.after(
+                run_s, partial(self._end, call, Outcome(0, 0, Status.FAILED, error="replaced", fault=fault)), self
+            )
         elif bad is None:
             world.after(world.jitter(run_s), partial(self.take_effect, call), self)
             world.after(run_s, partial(self._end, call, None), self)

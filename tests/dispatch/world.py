@@ -38,6 +38,7 @@ from tests.dispatch.ledger import Ledger
 from tests.dispatch.node import Node
 from tests.dispatch.operator import Operator
 from tests.dispatch.progress import Progress
+from tests.dispatch.restores import Restores
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, PURGED, TENANT_LIMIT, Change, Scenario, Submit
 from tests.dispatch.sites import SITES, Moment
 
@@ -75,7 +76,7 @@ class World:
         self.rules = OperatorRules(paused={BLOCKED, PURGED}, tenants={LIMITED: TENANT_LIMIT})
         self.nodes: dict[str, Node] = {}
         self.invariants, self.changes, self.operator = Invariants(self), Changes(self), Operator(self)
-        self.kafka, self.ledger = Kafka(self), Ledger(self)
+        self.kafka, self.ledger, self.restores = Kafka(self), Ledger(self), Restores(self)
         self.debouncing, self.progress = Debouncing(self), Progress(self)
         executed = self.ledger.machine.executed
         self._order_upkeep = order_upkeep.OrderUpkeep(
@@ -208,6 +209,8 @@ class World:
 
     def _store_of(self, key: int, submit: Submit) -> Callable[[], None]:
         """Return the write of a task's record: to the task topic, or to the delay tier once it is due."""
+        if submit.duplicate_of:
+            return partial(self.invariants.dependencies.duplicate, key, submit.duplicate_of)
         expires_ms = submit.expires_s and START_MS + int(1000 * (submit.at_s + submit.delay_s + submit.expires_s))
         tenant = submit.delay_s and submit.tenant
         given = {ORDER: submit.order, GUARANTEE: submit.guarantee, EXPIRES: expires_ms, TENANT: tenant}
@@ -255,7 +258,8 @@ class World:
         """Do the periodic work of the leader and of the operator."""
         self.ledger.close_expired()
         self.progress.look()
-        self.operator.look()
+        if not self.restores.is_stopped:
+            self.operator.look()
         self.debouncing.lead()
         for command in self._order_upkeep.poll(self.now):
             self.ledger.append(command)
@@ -278,8 +282,9 @@ class World:
         parts = {"keys": unfinished, "lags": any(lags) and lags, "tier": list(self.kafka.tier), "nodes": nodes}
         parts["orders"] = list(self.ledger.orders.items())
         parts["bursts"] = self.debouncing.left()
-        parts["claims"] = list(self.ledger.machine.claims.all())
+        parts["claims"] = [each for each in self.ledger.machine.claims.all() if each.key not in self.restores.lost]
         parts["runs"] = list(self.invariants.runs)
         parts["cancellations"] = self.scenario.cancel_timeout_s and self.operator.open_cancels
+        parts["restore"] = self.restores.is_stopped
         parts["dead tasks"] = self.operator.to_retry()
         return {name: part for name, part in parts.items() if part}

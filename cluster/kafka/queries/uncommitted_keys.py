@@ -6,11 +6,12 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import delay_topics, tasks_topic
 
 
-def uncommitted_keys(kafka: str, prefix: str, timeout_s: float) -> BitMap64:
+def uncommitted_keys(kafka: KafkaAccess | str, prefix: str, timeout_s: float) -> BitMap64:
     """Return the keys. `timeout_s` applies to each request. Raises `Unavailable` unless every record was read."""
     with OpenRecords.of_cluster(kafka, prefix, timeout_s, delayed=True) as records:
         if unknown := {tasks_topic(prefix), *delay_topics(prefix)} - {topic for topic, _ in records.spans}:

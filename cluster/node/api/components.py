@@ -22,6 +22,7 @@ from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
+from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.topics.topics_owner import TopicOwnership
@@ -39,6 +40,7 @@ class ApiComponents:
     aliases: AliasTable
     tasks: NodeTasks
     cancels: Cancels
+    jobs: Jobs
     dead: DeadTasks
     delayed: DelayedTasks
     doubts: Doubts

@@ -89,6 +89,21 @@ class OutcomeApi:
         """
         self._components.dead.retry_corrected(key, new_key, join_zones(arguments, zones), who=who, timeout_s=timeout_s)
 
+    def dead_dependencies(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """Find the tasks in the dead-letter queue that these dead tasks run after, directly or indirectly.
+
+        Args:
+            keys: The dead tasks' keys.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            Their keys. Each comes after those of its own dependencies.
+
+        Raises:
+            Unavailable: The search was not complete in time.
+        """
+        return self._components.jobs.dead_dependencies(keys, timeout_s=timeout_s)
+
     def doubts(self, keys: Sequence[int], *, after: int, with_tasks: bool, timeout_s: float) -> DoubtsPage:
         """List one page of the tasks that are in doubt.
 

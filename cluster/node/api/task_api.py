@@ -163,6 +163,21 @@ class TaskApi:
         """
         return self._components.cancels.cancel(keys, is_forced=is_forced, timeout_s=timeout_s)
 
+    def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """Find the unfinished tasks that wait for these, directly or indirectly.
+
+        Args:
+            keys: The task keys.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            Their keys. Each comes before those of its own dependencies.
+
+        Raises:
+            Unavailable: The search was not complete in time.
+        """
+        return self._components.jobs.dependents(keys, timeout_s=timeout_s)
+
     def output(self, key: int) -> OutputView | None:
         """Return the output that this node captured from a task.
 

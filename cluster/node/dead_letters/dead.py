@@ -10,7 +10,7 @@ on another node. A retry therefore takes three steps (`docs/decisions/0012-dead-
 1. Bind a new key to the dead key in the ledger (`KeyService`). The first binding wins, so a repeated command gets the
    same new key.
 2. Store the new task in Kafka. Its envelope names the dead key in `retry_of`, and it takes over the alias.
-3. Settle the dead task.
+3. Confirm the binding, which makes it the link that dependents follow, and then settle the dead task.
 
 A retry with corrected arguments brings its own new key. If the binding has another key, the task may already be stored
 with other arguments, so the correction is refused.
@@ -43,7 +43,8 @@ from quorate.cluster.node.dead_letters.dead_search import (
     validate_request,
 )
 from quorate.cluster.node.dead_letters.settled_dead import Unsettled
-from quorate.cluster.node.dependencies.verdict import DEAD_VALUE, awaiting_retries
+from quorate.cluster.node.dependencies.links import Keys, link_value, retry_link
+from quorate.cluster.node.dependencies.verdict import awaiting_retries
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.aliases import AliasRow
@@ -66,17 +67,13 @@ PAGE_TASKS_MAX = 1000
 SETTLED_TASKS_MAX = 4000  # per page of a retry or discard
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
 CATCH_UP_S = 2.0
+NOT_READ = "this node has not finished reading the dead-letter queue: try again, or use another node"
 NOT_RECORDED = "Kafka did not record the retry or discard ({}): run the command again"
 # When counting dead tasks, up to this many are verified in the ledger. With more, a slight overcount does not matter.
 COUNTED_KEYS_MAX = 1000
 COUNTED_PART_KEYS = 20_000  # counted together, which holds the GIL for about a millisecond
-RETRY_BINDING_TTL_S = 30 * 86_400.0  # an interrupted retry that is run again within this time retries nothing twice
 
 Retries = list[tuple[FoundDead, str, bytes]]  # dead tasks, each with the topic and record of its retry
-
-
-def _binding_end_ms() -> int:
-    return int((time.time() + RETRY_BINDING_TTL_S) * 1000)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -150,7 +147,7 @@ class DeadTasks:
 
     def retry_corrected(self, key: int, new_key: int, arguments: bytes, *, who: str, timeout_s: float) -> None:
         """Retry a dead task as `new_key`, with other arguments. Raises `Refused`, `Exhausted`, `Unavailable`."""
-        deadline, value = time.monotonic() + timeout_s, f"{DEAD_VALUE}{key}"
+        deadline, value = time.monotonic() + timeout_s, link_value(key)
         found, binding = self._find(key, deadline), self.ledger.binding(value)
         if found and found[0].view.settled and binding is not None and binding.key == new_key and binding.confirmed:
             return  # a repeated request
@@ -159,11 +156,11 @@ class DeadTasks:
             if refusal.retry_after_s:
                 raise Exhausted(refusal.error or "", retry_after_s=refusal.retry_after_s)
             raise Refused(refusal.error)
-        if isinstance(record := self._prepare_retry(one), str):
+        if isinstance(record := self._prepare_retry(one, self._dead_letters(), ()), str):
             raise Refused(record)
         left_s = max(0.1, deadline - time.monotonic())
         with ledger_errors(f"quorate dead show {key}"):
-            bound = self.ledger.bind(value, new_key, _binding_end_ms(), timeout_s=left_s).key
+            bound = self.ledger.bind(*retry_link(key, new_key, wall_clock_ms()), timeout_s=left_s).key
         if bound != new_key:
             raise Refused(
                 f"an earlier retry of task {key} has reserved the key {bound}, and may have other arguments: "
@@ -240,9 +237,7 @@ class DeadTasks:
         if cursor and parse_place(cursor) is None:
             raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
         if not self.results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
-            raise Unavailable(
-                "this node has not finished reading the dead-letter queue: try again, or use another node"
-            )
+            raise Unavailable(NOT_READ)
         # See every task that any node reports as dead. Without a quorum, continue with the local replica.
         with suppress(ConsensusError, TimeoutError):
             self.ledger.barrier(timeout_s=min(timeout_s, CATCH_UP_S))
@@ -274,8 +269,9 @@ class DeadTasks:
         """Store a new task for each dead one, and then settle those whose new task was stored."""
         views: list[SettledView] = []
         retries: Retries = []
+        dead_letters, page = self._dead_letters(), {one.view.key for one in found}
         for one in in_order_of_death(found):
-            topic_and_record = HELD_BACK if bulk.is_held_back(one) else self._prepare_retry(one)
+            topic_and_record = HELD_BACK if bulk.is_held_back(one) else self._prepare_retry(one, dead_letters, page)
             if isinstance(topic_and_record, str):
                 bulk.hold_back_after(one)
                 views.append(one.settled_view(error=topic_and_record))
@@ -289,10 +285,11 @@ class DeadTasks:
     ) -> list[SettledView]:
         """Take the three steps of a retry. `failed` receives each task whose retry could not be stored."""
         tasks = [
-            ToStore(f"{DEAD_VALUE}{one.view.key}", key, _binding_end_ms(), topic, record, one.order)
+            ToStore(*retry_link(one.view.key, key, wall_clock_ms()), topic, record, one.order)
             for key, (one, topic, record) in zip(new_keys, retries, strict=True)
         ]
-        stored = bind_and_store(self.ledger, self.producer, tasks, timeout_s=max(0.1, deadline - time.monotonic()))
+        left_s = max(0.1, deadline - time.monotonic())
+        stored = bind_and_store(self.ledger, self.producer, tasks, timeout_s=left_s, must_confirm=True)
         aliases = [
             AliasRow(one.alias, result.key, wall_clock_ms())
             for (one, _, _), result in zip(retries, stored, strict=True)
@@ -310,13 +307,19 @@ class DeadTasks:
                 views.append(one.settled_view(result.key, result.error))
         return views + self._store_settlements(Verb.RETRY, settled, who, deadline)
 
-    def _prepare_retry(self, one: FoundDead) -> tuple[str, bytes] | str:
+    def _dead_letters(self) -> Keys:
+        """Return the keys that have an unsettled record. Raises `Unavailable`."""
+        if (unsettled := self.results.unsettled_dead()) is None:
+            raise Unavailable(NOT_READ)
+        return unsettled.keys
+
+    def _prepare_retry(self, one: FoundDead, dead_letters: Keys, retried_with_it: Keys) -> tuple[str, bytes] | str:
         """Return the topic and record of a task's retry, or the reason why it cannot be retried."""
         envelope = one.envelope
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
         envelope = replace(envelope, handler=self.submits.resolve_rename(envelope.handler))
-        envelope = awaiting_retries(envelope, self.ledger, lambda key: self.results.is_settled(key, ""))
+        envelope = awaiting_retries(envelope, self.ledger, dead_letters, retried_with_it)
         try:
             prepared = self.submits.prepare_retry(retry_of_dead(envelope, one.view.key, wall_clock_ms()), one.priority)
         except RecordError as error:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from pyroaring import BitMap64
 
 from quorate.cluster.node.dead_letters.dead_search import decode_task
-from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement, Verb
+from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement
 
 PLACES_MAX = 100_000  # records that are not tasks; beyond this, an old one that is settled may be listed again
 
@@ -30,7 +30,7 @@ class SettledDead:
 
     def __init__(self) -> None:
         self._dead: defaultdict[str, BitMap64] = defaultdict(BitMap64)  # by handler
-        self._settled, self.discarded = BitMap64(), BitMap64()
+        self._settled = BitMap64()
         self._places: dict[str, bool] = {}  # whether each is settled
 
     def add(self, key: bytes, one: DeadRecord | Settlement, place: str) -> bool:
@@ -43,8 +43,6 @@ class SettledDead:
             self._places.setdefault(place, False)
         elif len(key) <= 8 and (number := int.from_bytes(key, "big")):
             self._settled.add(number)
-            if one.verb is Verb.DISCARD:
-                self.discarded.add(number)
         else:
             self._places[one.place] = True
         if len(self._places) > PLACES_MAX:

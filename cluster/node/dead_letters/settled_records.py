@@ -13,11 +13,12 @@ from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, decode_task
+from quorate.cluster.node.dependencies.links import RETRY_LINK_MS
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.log.records import StoredRecord
 
-RETENTION_S = 7 * 86_400.0  # so that operators can still look up recently settled tasks
+RETENTION_S = RETRY_LINK_MS / 1000  # the links of retries are rebuilt from these records
 SWEEP_EVERY_S = 600.0
 KAFKA_TIMEOUT_S = 5.0
 

@@ -1,17 +1,27 @@
-"""Describes what a dependent waits for, for `quorate explain`."""
+"""Describes a task's dependencies and dependents, for `quorate explain`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from quorate.cluster.node.dependencies.verdict import Outcomes, Replace, Wait, WaitForRetry, judge
+from quorate.cluster.node.dependencies.job_graph import (
+    current_keys,
+    dead_among,
+    packed_dependencies,
+    runs_of,
+    waiting_by_dependency,
+)
+from quorate.cluster.node.dependencies.links import Outcomes
+from quorate.cluster.node.dependencies.verdict import Replace, Wait, WaitForRetry, judge
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.formats.envelope import Envelope
-from quorate.cluster.values.task import TaskState, TaskStatus
+from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
+from quorate.cluster.values.views import DependenciesView, DependentsView
 
-NAMED_MAX = 5
+NAMED_MAX = 5  # in a sentence
+LISTED_MAX = 20  # in a view
 
 
 class Awaited(NamedTuple):
@@ -23,20 +33,37 @@ class Awaited(NamedTuple):
     unsubmitted: Sequence[int] = ()
 
 
-def awaited_by(envelope: Envelope, ledger: Outcomes, is_discarded: Callable[[int], bool]) -> Awaited | None:
+def awaited_by(envelope: Envelope, ledger: Outcomes) -> Awaited | None:
     """Return the keys that the task waits for, or None if there are none. The caller adds their statuses."""
     dependencies = dependencies_of(envelope.options)
     while dependencies is not None:
-        match judge(dependencies, ledger, is_discarded):
+        match judge(dependencies, ledger, {}):
             case Replace(dependencies=dependencies):
                 pass
             case Wait(unfinished=unfinished):
                 return Awaited(list(islice(unfinished, NAMED_MAX)), len(unfinished))
-            case WaitForRetry(key=key):
-                return Awaited([key], 1)
+            case WaitForRetry(keys=keys):
+                return Awaited(keys[:NAMED_MAX], len(keys))
             case _:
                 break
     return None
+
+
+def dependencies_view(
+    envelope: Envelope, ledger: Outcomes, count: Callable[[Sequence[range]], TaskCounts]
+) -> DependenciesView | None:
+    """Return the states of a task's dependencies, or None if it has none."""
+    if not (keys := current_keys(packed_dependencies(envelope), ledger)):
+        return None
+    return DependenciesView(counts=count(runs_of(keys)), dead=tuple(dead_among(keys, ledger)[:LISTED_MAX]))
+
+
+def dependents_view(
+    key: int, dependents: Mapping[int, bytes], ledger: Outcomes, *, is_complete: bool
+) -> DependentsView:
+    """Return the tasks that directly wait for `key`. `dependents` has the packed dependencies of all that were found."""
+    waiting = sorted(waiting_by_dependency([key], dependents, ledger).get(key, ()))
+    return DependentsView(keys=tuple(waiting[:LISTED_MAX]), count=len(waiting), is_complete=is_complete)
 
 
 def awaited_sentence(awaited: Awaited) -> str:
@@ -45,9 +72,10 @@ def awaited_sentence(awaited: Awaited) -> str:
         named.append(f"{more:,} more")
     listed = " and ".join(filter(None, (", ".join(named[:-1]), named[-1])))
     first = awaited.keys[0]
-    if awaited.statuses[0].state is TaskState.DEAD and awaited.total == 1:
+    if all(one.state is TaskState.DEAD for one in awaited.statuses):
+        which = "that task" if awaited.total == 1 else "each of them"
         return (
-            f"the task runs after {listed}: retry that task with `quorate dead retry {first}`, or discard it to "
+            f"the task runs after {listed}: retry {which}, as with `quorate dead retry {first}`, or discard it to "
             "dead-letter this one too"
         )
     return f"the task runs after {listed}: see `quorate explain {first}`"

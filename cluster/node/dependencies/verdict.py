@@ -1,38 +1,30 @@
 """Decides from the ledger whether a dependent waits, starts or ends without a run.
 
-Outcomes never change, so every node reaches the same verdict, and an outdated replica can only delay it. One thing can
-still happen to a dead task: an operator retries it under a new key. That retry then takes its place as a dependency.
+Outcomes never change, so an outdated replica can only delay the verdict. A dependency that did not succeed may still get
+a link (`links.py`). If it has one when the dependent is judged, the linked task takes its place.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Mapping
 from dataclasses import replace
-from typing import NamedTuple, Protocol
+from typing import NamedTuple
 from zlib import crc32
 
+from quorate.cluster.node.dependencies.links import DEAD, UNSUCCESSFUL, Keys, Outcomes, replacements
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies, RunIf, dependencies_of
 from quorate.cluster.values.formats.envelope import DEPENDENCIES, DOOMED, Envelope
 from quorate.consensus import KeySet, Outcome
-from quorate.consensus.ledger.bindings import Binding
 from quorate.executor.internal_api import key_runs, pack_keys, unpack_keys
 
-DEAD_VALUE = "dead:"  # followed by a dead task's key, this is the unique value of its retry
-DEAD = (Outcome.DEAD, Outcome.ABANDONED)
+# Links expire, so they are written into a waiting task's record early. With more failures, that waits for the last look.
+EARLY_LINKS_MAX = 1000
 ENDINGS = {
     Outcome.DEAD: "failed permanently",
     Outcome.ABANDONED: "was abandoned",
     Outcome.CANCELLED: "was cancelled or purged",
     Outcome.EXPIRED: "expired",
 }
-
-
-class Outcomes(Protocol):
-    """The reads of the ledger that a verdict needs."""
-
-    def executed_in(self, keys: KeySet, outcomes: Collection[Outcome] = ...) -> KeySet: ...
-    def outcome(self, key: int) -> Outcome | None: ...
-    def binding(self, value: str) -> Binding | None: ...
 
 
 class Wait(NamedTuple):
@@ -43,9 +35,9 @@ class Wait(NamedTuple):
 
 
 class WaitForRetry(NamedTuple):
-    """The dependency `key` is in the dead-letter queue, and the task waits until it is retried or discarded."""
+    """These dependencies are in the dead-letter queue, and the task waits until one is retried or discarded."""
 
-    key: int
+    keys: tuple[int, ...]
 
 
 class Start(NamedTuple):
@@ -63,7 +55,7 @@ class Fail(NamedTuple):
 
 
 class Replace(NamedTuple):
-    """Dead dependencies were retried, so the task's record needs their new keys."""
+    """Other tasks have taken the places of some dependencies, so the task's record needs their keys."""
 
     dependencies: Dependencies
 
@@ -71,42 +63,29 @@ class Replace(NamedTuple):
 Verdict = Wait | WaitForRetry | Start | Cancel | Fail | Replace
 
 
-def judge(dependencies: Dependencies, ledger: Outcomes, is_discarded: Callable[[int], bool]) -> Verdict:
-    """Return the verdict. `is_discarded` says whether an operator has discarded a dead task."""
+def judge(dependencies: Dependencies, ledger: Outcomes, lost: Mapping[int, str]) -> Verdict:
+    """Return the verdict. `lost` has the reason for each key that is known to be lost."""
     try:
         keys, retryable = KeySet(key_runs(dependencies.keys)), KeySet(key_runs(dependencies.retryable))
     except ValueError as error:
         return Fail(f"the task's list of dependencies is damaged: {error}")
-    if unfinished := keys - ledger.executed_in(keys):
+    unfinished, is_hook = keys - ledger.executed_in(keys), dependencies.run_if == IF_DEAD
+    failed = ledger.executed_in(keys, DEAD if is_hook else UNSUCCESSFUL)
+    follows_links = not is_hook and (not unfinished or len(failed) <= EARLY_LINKS_MAX)
+    if follows_links and (new_keys := replacements(failed, ledger)):
+        return Replace(_replaced(dependencies, new_keys))
+    if unfinished:
         # Watching an arbitrary key takes about ln(n) looks, in whatever order the n tasks finish.
         count = len(unfinished)
-        return Wait(unfinished[crc32(count.to_bytes(8), unfinished[0] & 0xFFFFFFFF) % count], unfinished)
-    if dependencies.run_if == RunIf.FINISHED:
-        return Start()
-    failed = ledger.executed_in(keys, DEAD if dependencies.run_if == IF_DEAD else ENDINGS)
-    if dependencies.run_if != RunIf.SUCCEEDED:
-        return Start() if failed else Cancel()
-    if not failed:
-        return Start()
-    retries, awaited = dict[int, int](), 0
-    for key in failed:
-        if retry := retry_of(key, ledger):
-            retries[key] = retry
-        elif key in retryable and not is_discarded(key):
-            awaited = key
-        else:
-            return Fail(_failure(key, ledger.outcome(key) or Outcome.DEAD, len(failed)))
-    if awaited:
+        key = unfinished[crc32(count.to_bytes(8), unfinished[0] & 0xFFFFFFFF) % count]
+        return Fail(f"the task was not run, because task {key} {lost[key]}") if key in lost else Wait(key, unfinished)
+    if dependencies.run_if == RunIf.SUCCEEDED:
+        for key in failed:
+            if key not in retryable or key in lost:
+                return Fail(_failure(key, ledger.outcome(key) or Outcome.DEAD, len(failed)))
+    if awaited := tuple(key for key in retryable if key in failed and key not in lost):
         return WaitForRetry(awaited)
-    return Replace(
-        dependencies._replace(keys=pack_keys(retries.get(key, key) for key in unpack_keys(dependencies.keys)))
-    )
-
-
-def retry_of(key: int, ledger: Outcomes) -> int:
-    """Return the key under which an operator has retried a dead task, or 0."""
-    binding = ledger.binding(f"{DEAD_VALUE}{key}")
-    return 0 if binding is None else binding.key
+    return Start() if failed or dependencies.run_if in (RunIf.SUCCEEDED, RunIf.FINISHED) else Cancel()
 
 
 def rewritten(envelope: Envelope, verdict: Replace | Fail) -> Envelope:
@@ -115,30 +94,34 @@ def rewritten(envelope: Envelope, verdict: Replace | Fail) -> Envelope:
     return replace(envelope, options={**envelope.options, **option})
 
 
-def awaiting_retries(envelope: Envelope, ledger: Outcomes, is_settled: Callable[[int], bool]) -> Envelope:
-    """Let the retry of a dead task wait for those of its dependencies that are in the dead-letter queue now.
+def awaiting_retries(envelope: Envelope, ledger: Outcomes, dead_letters: Keys, retried_with_it: Keys) -> Envelope:
+    """Let the retry of a dead task wait for the retries of its dead dependencies.
 
-    An operator can then retry them in any order. A dependency that dies later dead-letters the task again.
+    A task that needs them to succeed waits for all that are among the `dead_letters` now, so an operator can retry them
+    in any order. Any other task may run without their retries, and waits only for those that are `retried_with_it`.
     """
     dependencies = dependencies_of(envelope.options)
-    if dependencies is None or dependencies.run_if != RunIf.SUCCEEDED:
+    if dependencies is None or dependencies.run_if == IF_DEAD:
         return envelope
     try:
-        dead = ledger.executed_in(KeySet(key_runs(dependencies.keys)), DEAD)
+        failed = ledger.executed_in(KeySet(key_runs(dependencies.keys)), UNSUCCESSFUL)
     except ValueError:
         return envelope
-    retryable = pack_keys(_retryable(dead, ledger, is_settled))
-    return rewritten(envelope, Replace(dependencies._replace(retryable=retryable)))
+    # The links are applied now, because the replica of the node that judges the task may not have them yet.
+    new_keys = replacements(failed, ledger)
+    expected = dead_letters if dependencies.run_if == RunIf.SUCCEEDED else retried_with_it
+    latest = sorted({new_keys.get(key, key) for key in failed})
+    retryable = pack_keys(key for key in latest if key in expected and ledger.outcome(key) in DEAD)
+    return rewritten(envelope, Replace(_replaced(dependencies, new_keys)._replace(retryable=retryable)))
 
 
-def _retryable(dead: KeySet, ledger: Outcomes, is_settled: Callable[[int], bool]) -> Iterator[int]:
-    """Follow each task's retries. Those already retried are included, because another replica may not know that yet."""
-    for key in dead:
-        while retry := retry_of(key, ledger):
-            yield key
-            key = retry
-        if ledger.outcome(key) in DEAD and not is_settled(key):
-            yield key
+def _replaced(dependencies: Dependencies, new_keys: Mapping[int, int]) -> Dependencies:
+    if not new_keys:
+        return dependencies
+    return dependencies._replace(
+        keys=pack_keys(new_keys.get(key, key) for key in unpack_keys(dependencies.keys)),
+        retryable=pack_keys(key for key in unpack_keys(dependencies.retryable) if key not in new_keys),
+    )
 
 
 def _failure(key: int, outcome: Outcome, count: int) -> str:

@@ -10,12 +10,15 @@ Nothing here outlives the process. A new owner of the partition reads the record
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from itertools import islice
+from typing import TypeVar
 
 from pyroaring import BitMap64
 
+from quorate.cluster.node.dependencies.links import linked_key
+from quorate.cluster.node.dependencies.losses import Watched
 from quorate.cluster.node.dependencies.verdict import (
     Cancel,
     Fail,
@@ -25,7 +28,6 @@ from quorate.cluster.node.dependencies.verdict import (
     Wait,
     WaitForRetry,
     judge,
-    retry_of,
     rewritten,
 )
 from quorate.cluster.node.dispatch.delivery import Delivery
@@ -51,6 +53,7 @@ KEY_BYTES = 8
 # A blocked record: its subqueue, its offset, and its Kafka key followed by its value, or b"" if that is not cached. The
 # gate decides whether the record is still blocked, so an entry need not be removed when its task ends in another way.
 _Entry = tuple[Subqueue, int, bytes]
+_Awaited = TypeVar("_Awaited")
 
 
 class Dependents:
@@ -64,7 +67,9 @@ class Dependents:
         self._index, self._delivery, self._sweep, self._ledger, self._node = index, delivery, sweep, ledger, node
         self._watched = KeySet()
         self._by_unfinished: dict[int, list[_Entry]] = {}
-        self._by_dead: dict[int, list[_Entry]] = {}  # those that wait for an operator to retry this key
+        self._by_dead: dict[tuple[int, ...], list[_Entry]] = {}  # those that wait for the retries of these keys
+        self._retry_poll: Iterator[int] = iter(())
+        self._lost: Mapping[int, str] = {}  # as of the last poll
         self._woken: deque[_Entry] = deque()
         self._entries = self.cached_bytes = 0
         self._next_retry_poll_s = 0.0
@@ -79,6 +84,10 @@ class Dependents:
     def has_news(self) -> bool:
         """Return whether a watched task has finished. Any thread may call this."""
         return bool(self._watched and self._ledger.executed_in(self._watched))
+
+    def watched(self, without: KeySet) -> Watched:
+        """Return the keys that dependents wait for, except for the unfinished ones in `without`."""
+        return Watched(self._watched - without, {key for keys in self._by_dead for key in keys})
 
     def read(self, assignment: int, groups: Iterable[RecordGroup], now: float, wall_ms: int) -> None:
         """Judge the unread dependents among records that were scanned or read again."""
@@ -102,20 +111,21 @@ class Dependents:
         self.read(subqueue.origin.assignment, fetched.groups, now, wall_ms)
 
     def poll(self, now: float, wall_ms: int) -> None:
-        """Judge the records whose watched task has finished, or was retried or discarded."""
+        """Judge the records whose watched task has finished, was retried, or is lost."""
         if not self._entries:
             return
         for key in self._ledger.executed_in(self._watched):
-            self._watched.discard(key)
-            self._woken += self._by_unfinished.pop(key)
+            self._wake(key)
+        if (lost := self._node.lost()) is not self._lost:
+            self._lost = lost
+            for key in lost.keys() & self._by_unfinished.keys():
+                self._wake(key)
+            for keys in [keys for keys in self._by_dead if not lost.keys().isdisjoint(keys)]:
+                self._woken += self._by_dead.pop(keys)
         if self._by_dead and now >= self._next_retry_poll_s:
             self._next_retry_poll_s = now + RETRY_POLL_S
-            for key in list(islice(self._by_dead, RETRY_POLL_KEYS_MAX)):
-                entries = self._by_dead.pop(key)
-                if retry_of(key, self._ledger) or self._node.is_discarded(key):
-                    self._woken += entries
-                else:
-                    self._by_dead[key] = entries  # at the end, so that all keys get their turn
+            if len(list(islice(self._retry_poll, RETRY_POLL_KEYS_MAX))) < RETRY_POLL_KEYS_MAX:
+                self._retry_poll = self._wake_retried()
         bodies: dict[Subqueue, dict[int, bytes]] = {}
         for _ in range(min(len(self._woken), JUDGED_MAX)):
             subqueue, offset, body = entry = self._woken.popleft()
@@ -132,23 +142,42 @@ class Dependents:
         """Forget the entries of tasks that have ended or moved, once they are many. This is a part of the `Review`."""
         if self._entries <= 2 * sum(subqueue.blocked for subqueue in self._index.gated):
             return
-        for by_key in (self._by_unfinished, self._by_dead):
-            for key in list(by_key):
-                entries = by_key.pop(key, [])
-                for stale in (entry for entry in entries if not _is_blocked(entry)):
-                    self._uncount(stale)
-                if kept := list(filter(_is_blocked, entries)):
-                    by_key[key] = kept
-                elif by_key is self._by_unfinished:
-                    self._watched.discard(key)
-                yield len(entries)
+        for key in list(self._by_unfinished):
+            visited = self._drop_stale(self._by_unfinished, key)
+            if key not in self._by_unfinished:
+                self._watched.discard(key)
+            yield visited
+        for keys in list(self._by_dead):
+            yield self._drop_stale(self._by_dead, keys)
+
+    def _drop_stale(self, by_key: dict[_Awaited, list[_Entry]], key: _Awaited) -> int:
+        """Keep only the blocked entries of a key, and return how many it had."""
+        entries = by_key.pop(key, [])
+        for stale in (entry for entry in entries if not _is_blocked(entry)):
+            self._uncount(stale)
+        if kept := list(filter(_is_blocked, entries)):
+            by_key[key] = kept
+        return len(entries)
+
+    def _wake(self, key: int) -> None:
+        self._watched.discard(key)
+        self._woken += self._by_unfinished.pop(key)
+
+    def _wake_retried(self) -> Iterator[int]:
+        """Wake the entries for which a dead dependency has got its link, and yield after each lookup."""
+        for keys in list(self._by_dead):
+            for key in keys:
+                yield key
+                if linked_key(key, self._ledger):
+                    self._woken += self._by_dead.pop(keys, ())
+                    break
 
     def _judge(self, subqueue: Subqueue, group: RecordGroup, now: float, wall_ms: int) -> None:
         """Let each of these blocked records wait, start or end."""
         if not group.offsets or self._index.partitions[subqueue.origin.assignment].is_leaving:
             return
         self._index.mark_read(subqueue, group.offsets)
-        verdict_of = cache(partial(judge, ledger=self._ledger, is_discarded=self._node.is_discarded))
+        verdict_of = cache(partial(judge, ledger=self._ledger, lost=self._node.lost()))
         keys, starting, ending = keys_or_zeros(group.keys), list[int](), dict[Cancel | Fail | Replace, list[int]]()
         finished = [
             offset for offset, is_over in zip(group.offsets, self._ledger.executed(keys), strict=True) if is_over
@@ -164,8 +193,8 @@ class Dependents:
                     self._watched.add(key)
                     watched.append(key)
                     self._add(self._by_unfinished, key, subqueue, offset, group.keys[at] + value)
-                case WaitForRetry(key=key):
-                    self._add(self._by_dead, key, subqueue, offset, group.keys[at] + value)
+                case WaitForRetry(keys=dead):
+                    self._add(self._by_dead, dead, subqueue, offset, group.keys[at] + value)
                 case Start():
                     starting.append(at)
                 case _:
@@ -208,7 +237,9 @@ class Dependents:
         else:
             self._delivery.out.append(self._sweep.copy(subqueue.origin, records.offsets, records.keys, values))
 
-    def _add(self, by_key: dict[int, list[_Entry]], key: int, subqueue: Subqueue, offset: int, body: bytes) -> None:
+    def _add(
+        self, by_key: dict[_Awaited, list[_Entry]], key: _Awaited, subqueue: Subqueue, offset: int, body: bytes
+    ) -> None:
         entry = (
             subqueue,
             offset,

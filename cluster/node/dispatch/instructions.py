@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
-from quorate.cluster.node.dependencies.verdict import Outcomes
+from quorate.cluster.node.dependencies.links import Outcomes
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
@@ -295,8 +295,8 @@ class NodeState(Protocol):
         A rename applies only once no node has a handler with the old name.
         """
 
-    def is_discarded(self, key: int, /) -> bool:
-        """Return whether an operator has discarded this task from the dead-letter queue."""
+    def lost(self) -> Mapping[int, str]:
+        """Return `LossSearch.lost`, the dependencies that will never finish or be retried."""
 
     def cancellations(self) -> int:
         """Return a number that changes whenever tasks are cancelled."""

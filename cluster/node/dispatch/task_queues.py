@@ -104,7 +104,7 @@ class TaskQueues:
             self._index, self._held, self._borrower, self._lender, holds, self._sweep, ledger, node
         )
         self._dependents = Dependents(self._index, self._delivery, self._sweep, ledger, node)
-        self.pass_turns = self._ordering.pass_turns
+        self.pass_turns, self.watched = self._ordering.pass_turns, self._dependents.watched
         self._out = self._delivery.out
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()

@@ -21,7 +21,7 @@ import logging
 import secrets
 import threading
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
@@ -33,6 +33,7 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
+from quorate.cluster.node.dependencies.losses import LossSearch, Watched
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
     Deliver,
@@ -72,6 +73,7 @@ from quorate.cluster.values.log.reasons import Reason
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
+from quorate.consensus import KeySet
 from quorate.executor import ExecutorError, Outcome, Status
 
 TICK_S = 0.05  # the longest sleep between turns while tasks are waiting, or in flight and not gathered
@@ -180,9 +182,14 @@ class FlowThread:
         if self._tasks.gathering.note_wait(keys, now) or self._inbox.has_unhurried:
             self._inbox.wake()
 
-    def follow_dead_letters(self, is_discarded: Callable[[int], bool]) -> None:
-        """Provide the lookup that ends the wait of a dependent whose dead dependency is discarded."""
-        self._tasks.state.is_discarded = is_discarded
+    def follow_losses(self, search: LossSearch) -> None:
+        """End the wait of the dependents whose dependencies `search` finds to be lost."""
+        self._tasks.state.lost = lambda: search.lost
+
+    def watched(self, without: KeySet) -> Watched:
+        """See `Dependents.watched`. The call blocks until the current turn has ended."""
+        with self._turn_lock:
+            return self._queues.watched(without)
 
     def ledger_changed(self) -> None:
         """Take a turn if a task has finished that a successor or a dependent waits for."""

@@ -73,7 +73,7 @@ class LiveNodeState:
 
     Attributes:
         checked_at: By key, since when each task has waited for a worker slot after its check.
-        is_discarded: Returns whether an operator has discarded a dead task.
+        lost: Returns the dependencies that will never finish or be retried.
     """
 
     def __init__(self, context: NodeContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
@@ -84,7 +84,7 @@ class LiveNodeState:
         self.is_drained = self.is_connected = False
         self.predecessors: dict[int, int] = {}
         self.checked_at: dict[int, float] = {}
-        self.is_discarded: Callable[[int], bool] = lambda key: False
+        self.lost: Callable[[], Mapping[int, str]] = dict
 
     @property
     def rules(self) -> OperatorRules:

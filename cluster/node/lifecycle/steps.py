@@ -246,10 +246,12 @@ class Steps:
 
     def dispose(self, task: LiveTask, disposal: Disposal) -> None:
         """Give a task its outcome without running it."""
-        if disposal.outcome is Outcome.DEAD:
-            self.store_dead(task, disposal.reason)
-        else:
+        if disposal.outcome is not Outcome.DEAD:
             self.mark(task, disposal.outcome)
+        elif task.key in self._store.cancelling and not task.may_have_run:  # it was cancelled with its dependency
+            self.mark(task, Outcome.CANCELLED)
+        else:
+            self.store_dead(task, disposal.reason)
 
     # -- final steps
 

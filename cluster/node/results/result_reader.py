@@ -138,10 +138,6 @@ class ResultReader:
         with self._lock:
             return self._settled.has(key, position_text)
 
-    def is_discarded(self, key: int) -> bool:
-        """Return whether an operator has discarded a dead task. This takes no lock, because a lookup is atomic."""
-        return key in self._settled.discarded
-
     def unsettled_dead(self, handler: str = "") -> Unsettled | None:
         """Return the unsettled records of one handler or all, or None if this node has not read the whole topic."""
         with self._lock:

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from quorate.cluster.node.dependencies.verdict import DEAD
+from quorate.cluster.node.dependencies.links import DEAD
 from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_6
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.packed.packed_map import SHARDS, PackedMap

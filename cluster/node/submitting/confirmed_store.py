@@ -32,6 +32,7 @@ from concurrent.futures import Future, wait
 from typing import Any, NamedTuple
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.dependencies.links import Link
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.node.submitting.aliases import AliasRow, alias_commands
 from quorate.cluster.values.formats.envelope import encode_key
@@ -92,10 +93,12 @@ def bind_and_store(
     *,
     timeout_s: float,
     joins_writes: bool = False,
+    must_confirm: bool = False,
 ) -> list[Stored]:
     """Take the three steps for a batch of tasks, and return one result for each item of `tasks`.
 
-    `producer` must use `acks=all`. With `joins_writes`, a task whose key is being written waits for that write.
+    `producer` must use `acks=all`. With `joins_writes`, a task whose key is being written waits for that write. With
+    `must_confirm`, a task has an error unless its value was confirmed.
     """
     deadline = time.monotonic() + timeout_s
 
@@ -119,7 +122,12 @@ def bind_and_store(
     # Step 3: confirm. Orders come first, because a submit that finds its value confirmed does nothing more.
     failed |= _change_orders(ledger, confirm, _order_pairs(pending), deadline)
     to_confirm = [(task.value, key) for key, task in pending.items() if task.value and key not in failed]
-    if len(to_confirm) > UNAWAITED_CONFIRMATIONS_MAX:
+    if must_confirm:
+        answers = ledger.confirm_many(to_confirm, timeout_s=max(CONFIRM_S, deadline - time.monotonic()))
+        for (_, key), answer in zip(to_confirm, answers, strict=True):
+            if isinstance(answer, Exception):
+                failed[key] = Stored(key, error=f"task {key} was not confirmed: {why_ledger_failed(ledger, answer)}")
+    elif len(to_confirm) > UNAWAITED_CONFIRMATIONS_MAX:
         ledger.confirm_many(to_confirm, timeout_s=min(CONFIRM_S, max(0.1, deadline - time.monotonic())))
     else:
         for value, key in to_confirm:
@@ -159,6 +167,14 @@ def _bind(ledger: KeyService, tasks: Sequence[ToStore], deadline: float) -> tupl
         if not is_confirmed:
             to_write.setdefault(key, task)
     return results, to_write
+
+
+def store_links(ledger: KeyService, links: Sequence[Link], timeout_s: float) -> None:
+    """Bind and confirm links. A key that already has one keeps it. Raises `ConsensusError`, `TimeoutError`."""
+    answers: list[object] = [*ledger.bind_many(links, timeout_s=timeout_s)]
+    answers += ledger.confirm_many([(link.value, link.key) for link in links], timeout_s=timeout_s)
+    if error := next((answer for answer in answers if isinstance(answer, Exception)), None):
+        raise error
 
 
 def assign_aliases(ledger: KeyService, rows: Sequence[AliasRow], deadline: float) -> str:

@@ -21,13 +21,20 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.dependencies.links import duplicate_link
 from quorate.cluster.node.submitting.aliases import AliasRow
-from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_aliases, bind_and_store
+from quorate.cluster.node.submitting.confirmed_store import (
+    ToStore,
+    assign_aliases,
+    bind_and_store,
+    store_links,
+    why_ledger_failed,
+)
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.key_blocks import OWNERSHIP_UNCONFIRMED, KeyBlocks
 from quorate.cluster.node.submitting.routes import Route, Routes
-from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_dependency
+from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_key
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.refusals import (
@@ -159,6 +166,9 @@ class Submits:
                 answers[index] = stored
         if ledger_tasks:
             self._store_via_ledger(ledger_tasks, answers, max(0.1, deadline - time.monotonic()))
+            self._link_duplicates(
+                {at: one for at, one in ledger_tasks.items() if tasks[at].is_key_known}, answers, deadline
+            )
         if debounced:
             for index, stored in zip(debounced, self._store_debounced([*debounced.values()], deadline), strict=True):
                 answers[index] = stored
@@ -284,6 +294,30 @@ class Submits:
             self.counters["unique_met"] += sum(result.was_bound for result in unique_results)
             self.counters["unique_stored_again"] += sum(result.was_stored_again for result in unique_results)
 
+    def _link_duplicates(
+        self, records: Mapping[int, ToStore], answers: list[Submitted | None], deadline: float
+    ) -> None:
+        """Link the unused key of each duplicate to its original, and then end it, which wakes its dependents."""
+        now_ms, timeout_s = int(time.time() * 1000), max(0.1, deadline - time.monotonic())
+        links = {
+            index: duplicate_link(task.key, answer.key, task.until_ms, now_ms)
+            for index, task in records.items()
+            if (answer := answers[index]) and answer.was_bound and self._ledger.outcome(task.key) is None
+        }
+        if not links:
+            return
+        try:
+            store_links(self._ledger, list(links.values()), timeout_s)
+            self._ledger.cancel([records[index].key for index in links], timeout_s=timeout_s)
+        except (ConsensusError, TimeoutError) as error:
+            why = why_ledger_failed(self._ledger, error)
+            for index in links:
+                key = records[index].key
+                message = (
+                    f"task {key} is a duplicate, but that was not recorded ({why}): submit it again under the same key"
+                )
+                answers[index] = Submitted(key=key, error=message, code="unavailable")
+
     def _store_debounced(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         if self._debounced is None:
             error = DEBOUNCING_NEEDS_UPGRADE
@@ -306,7 +340,7 @@ class Submits:
         replica first tries to catch up with the leader (`barrier`).
         """
         distinct = [tasks.shared] if isinstance(tasks, SimilarTasks) else tasks
-        keys = [*keys_of(tasks), *(highest_dependency(task) for task in distinct if task.after)]
+        keys = [*keys_of(tasks), *(highest_key(task.after) for task in distinct if task.after)]
         if max((key for key in keys if key <= KEY_MAX), default=0) < self._ledger.high_water():
             return False
         try:

@@ -7,11 +7,19 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from quorate.cluster.node.dependencies.links import Outcomes, linked_key
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState, Outcome
 
 # Any other outcome is reported as `TaskState.DEAD`.
 STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, Outcome.EXPIRED: TaskState.EXPIRED}
+
+
+def ended_status(key: int, state: TaskState, ledger: Outcomes) -> TaskStatus:
+    """Return the status of a cancelled or expired task. The unused key of a duplicate is one of the cancelled."""
+    original = linked_key(key, ledger) if state is TaskState.CANCELLED else 0
+    error = f"key {key} was not used, because its task is a duplicate of task {original}" if original else None
+    return TaskStatus(key=key, state=state, error=error)
 
 
 def claimed_state(state: ClaimState, *, is_open: bool) -> TaskState:

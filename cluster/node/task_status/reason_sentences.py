@@ -23,7 +23,7 @@ from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.cluster.values.task import TaskDescription, TaskState, TaskStatus
 from quorate.cluster.values.timing import WhenDue
-from quorate.cluster.values.views import ExplainView, RunView, WhyView
+from quorate.cluster.values.views import DependenciesView, DependentsView, ExplainView, RunView, WhyView
 from quorate.executor import TaskPlace
 from quorate.executor.internal_api import RunningTask
 
@@ -60,6 +60,8 @@ class TaskFacts:
         waits_for: The first unfinished task with its order key, unless that is the task itself.
         predecessors: How many unfinished tasks with its order key come before it.
         awaited: The unfinished tasks that it was submitted to run after.
+        dependencies: The states of all tasks that it runs after.
+        dependents: The tasks that wait for it.
         deletions: The unfinished records that Kafka is known to have deleted since its key was issued.
     """
 
@@ -84,6 +86,8 @@ class TaskFacts:
     waits_for: TaskStatus | None = None
     predecessors: int = 0
     awaited: Awaited | None = None
+    dependencies: DependenciesView | None = None
+    dependents: DependentsView | None = None
     deletions: Sequence[Deletion] = ()
 
     @property
@@ -119,6 +123,8 @@ def explain_view(facts: TaskFacts, utc_offset_s: int) -> ExplainView:
         traceback=traceback,
         arguments=None if envelope is None or status.state is TaskState.DEAD else envelope.arguments,
         description=facts.description,
+        dependencies=facts.dependencies,
+        dependents=facts.dependents,
     )
 
 
@@ -296,16 +302,21 @@ class _Explainer:
         status = self._facts.status
         died = self._last_run_text(RunState.DEAD, RunState.ABANDONED)
         yield "dead", f"the task failed permanently{died}: {_first_line(status.error)}"
+        dependencies = self._facts.dependencies
+        flag = " --with-dependencies" if dependencies is not None and dependencies.dead else ""
         yield (
             "advice",
-            f"see the details with `quorate dead show {status.key}`, or retry the task with `quorate dead retry {status.key}`",
+            f"see the details with `quorate dead show {status.key}`, or retry the task with "
+            f"`quorate dead retry {status.key}{flag}`",
         )
 
     def _cancelled(self) -> Iterator[tuple[str, str]]:
         # A purge drops only the tasks that were submitted before it. `submitted_ms` is 0 if that time is unknown.
         submitted_ms = self._facts.submitted_ms
         purge = next((change for change in self._facts.purged if 0 < submitted_ms <= change.at_ms), None)
-        if purge is None:
+        if error := self._facts.status.error:
+            yield "duplicate", error
+        elif purge is None:
             yield "cancelled", "the task was cancelled" + self._last_run_text(RunState.CANCELLED)
         else:
             when = self._format_time(purge.at_ms)

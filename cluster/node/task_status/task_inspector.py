@@ -14,6 +14,7 @@ returns the facts with more fields filled in.
 2. Find its envelope. If the task is not dispatched to this node, search Kafka.
 3. Read the task's earlier runs from the history.
 4. Ask the nodes why they do not start it, and add the pauses and purges that apply to it.
+5. Count its dependencies by state, and search for its dependents.
 
 `node/task_status/reason_sentences.py` then turns the facts into sentences.
 """
@@ -27,7 +28,7 @@ from dataclasses import dataclass, replace
 
 from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
-from quorate.cluster.node.dependencies.reports import awaited_by
+from quorate.cluster.node.dependencies.reports import awaited_by, dependencies_view
 from quorate.cluster.node.descriptions import describe, describe_dead, describe_finished
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
@@ -36,6 +37,7 @@ from quorate.cluster.node.limits.limit_commands import Change, Kind
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.queue_messages import Why
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.tasks import NodeTasks
@@ -56,6 +58,7 @@ UTC_OFFSET_MAX_S = 86_399
 MAY_BE_DELAYED = (TaskState.DELAYED, TaskState.WAITING, TaskState.RETRYING)
 NOT_RUNNING = (*MAY_BE_DELAYED, TaskState.IN_DOUBT)
 IN_HISTORY = (TaskState.DONE, TaskState.CANCELLED, TaskState.EXPIRED)
+DEPENDENTS_S = 2.0  # the longest search for dependents
 DESCRIBE_S = 3.0  # the longest search for descriptions
 
 
@@ -72,7 +75,7 @@ class TaskInspector:
         history: Searches the finished runs.
         submits: Has the latest count of the cluster's backlog.
         peers: Asks all nodes why they do not start a task.
-        is_discarded: Returns whether an operator has discarded a dead task.
+        jobs: Searches for the tasks that wait for a task.
         deletions: Returns the deletions of unfinished tasks that may have included a task.
     """
 
@@ -84,7 +87,7 @@ class TaskInspector:
     history: TaskHistory
     submits: Submits
     peers: PeerQueries
-    is_discarded: Callable[[int], bool]
+    jobs: Jobs
     deletions: Callable[[int], Sequence[Deletion]]
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
@@ -100,11 +103,15 @@ class TaskInspector:
         facts = TaskFacts(status=status, now_ms=wall_clock_ms(), has_leader=self.context.ledger.leader() is not None)
         facts = self._with_dependencies(self._with_record(facts, deadline), deadline)
         runs = self._runs(key, facts.submitted_ms, deadline)
-        if status.state is TaskState.DEAD:
-            facts = replace(facts, description=self._describe_dead([key], deadline).get(key))
+        envelope = facts.envelope
+        if status.state is TaskState.DEAD and (dead := self.tasks.dead_records([key], deadline).get(key)):
+            with suppress(RecordError):
+                envelope = decode_envelope(dead.value)
+                facts = replace(facts, description=describe_dead(envelope, dead))
         if runs and facts.description is None:
             facts = replace(facts, description=describe_finished(runs[-1]))
         facts = self._with_rules(replace(facts, runs=runs, deletions=self.deletions(key)))
+        facts = self._with_job(facts, envelope, deadline)
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self.context.settings.name)
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(
@@ -218,7 +225,7 @@ class TaskInspector:
 
     def _with_dependencies(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """If the task waits for its dependencies, add the first of them. Busy workers and limits do not matter yet."""
-        awaited = None if facts.envelope is None else awaited_by(facts.envelope, self.context.ledger, self.is_discarded)
+        awaited = None if facts.envelope is None else awaited_by(facts.envelope, self.context.ledger)
         if awaited is None:
             return facts
         left_s = seconds_left(deadline)
@@ -231,6 +238,18 @@ class TaskInspector:
                 key for key in unseen if is_complete and key not in found and not self.context.ledger.outcome(key)
             ]
         return replace(facts, awaited=awaited._replace(statuses=statuses, unsubmitted=unsubmitted), reasons=())
+
+    def _with_job(self, facts: TaskFacts, envelope: Envelope | None, deadline: float) -> TaskFacts:
+        """Add the states of the task's dependencies, and its dependents if it may still run or be retried."""
+        if envelope is not None:
+            view = dependencies_view(
+                envelope, self.context.ledger, lambda keys: self.tasks.count(keys, only_finished=False)[0]
+            )
+            facts = replace(facts, dependencies=view)
+        if facts.status.state in IN_HISTORY:
+            return facts
+        timeout_s = min(DEPENDENTS_S, seconds_left(deadline) / 2)
+        return replace(facts, dependents=self.jobs.direct_dependents(facts.status.key, timeout_s=timeout_s))
 
     def _with_rules(self, facts: TaskFacts) -> TaskFacts:
         """Add the pauses and purges that apply to the task, and the longest-running task in its lane on this node."""

@@ -25,7 +25,7 @@ from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
-from quorate.cluster.node.task_status.claim_status import STATES, claimed_state, claimed_status
+from quorate.cluster.node.task_status.claim_status import STATES, claimed_state, claimed_status, ended_status
 from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.task_reports import TaskReports
@@ -108,7 +108,7 @@ class NodeTasks:
             return self._unfinished_status(key, cache)
         match STATES.get(outcome, TaskState.DEAD):
             case TaskState.CANCELLED | TaskState.EXPIRED as state:
-                return TaskStatus(key=key, state=state)
+                return ended_status(key, state, self.context.ledger)
             case TaskState.DONE:
                 return TaskStatus(key=key, state=TaskState.DONE, result=result.value, is_result_gone=result.is_gone)
             case _:

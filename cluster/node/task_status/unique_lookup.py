@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.cluster.node.dependencies.verdict import Outcomes
+from quorate.cluster.node.dependencies.links import Outcomes
 from quorate.cluster.values.task import UNIQUE_VALUE
 
 

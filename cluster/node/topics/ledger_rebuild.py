@@ -9,6 +9,8 @@ The rebuild therefore reserves every key that appears in Kafka, and marks the ta
 - the dead-letter topic, for tasks that failed permanently;
 - the history topic, which also covers cancelled tasks, expired tasks, and successes without a result.
 
+The dead-letter topic also has the links from dead tasks to their retries.
+
 Each step is safe to repeat, and several nodes may rebuild concurrently.
 """
 
@@ -22,16 +24,21 @@ from itertools import islice, pairwise
 
 from pyroaring import BitMap64
 
+from quorate.cluster.kafka.queries.open_dependents import dependents_in
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.span_reader import newest_key
 from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.node.dead_letters.dead_search import decode_task
+from quorate.cluster.node.dependencies.job_graph import packed_dependencies
+from quorate.cluster.node.dependencies.links import Link, recorded_link
 from quorate.cluster.node.lifecycle.run_rules import ABANDONED
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
+from quorate.cluster.node.submitting.confirmed_store import store_links
 from quorate.cluster.node.topics.lost_bursts import rebuild_bursts
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.dependencies import highest_key
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement, decode_dead
 from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, decode_block
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.legacy_topics import legacy_topics
@@ -42,6 +49,7 @@ from quorate.consensus import KeyService, Outcome
 KAFKA_TIMEOUT_S = 8.0
 KEYS_PER_RESERVE = 1 << 20
 KEYS_PER_MARK = 4096
+LINKS_PER_CALL = 1000
 RANGES_MAX = 2000  # bounds the ranges of queued keys in a `LedgerLoss`, which is stored in one Kafka record
 KEY_BYTES = 8
 
@@ -72,7 +80,10 @@ class LedgerRebuild:
         version could issue old keys again, so earlier history may be about other tasks and is ignored.
         """
         # Reserve every key that Kafka has seen, so that none is issued again.
-        first_new_key = self.newest_key() + 1
+        # A dependent or a link may name a task of which Kafka has nothing else.
+        links = list(links_in(self._records(dead_topic(self._prefix))))
+        queued, newest_dependency = self._queued()
+        first_new_key = max(self.newest_key(), newest_dependency, *(link.key for link in links)) + 1
         while (unreserved := first_new_key - self._ledger.high_water()) > 0:
             self._ledger.reserve(min(KEYS_PER_RESERVE, unreserved))
 
@@ -80,7 +91,6 @@ class LedgerRebuild:
         # include tasks that have finished since, which would hold back their successors forever. Remove those tasks.
         # A negative key stands for a submit that may not have reached Kafka yet, and is left alone.
         listed = [(order, key) for order, order_keys in self._orders.items() for key in order_keys if key > 0]
-        queued = self._queued()
         finished = ((order, key) for order, key in listed if key not in queued)
         while pairs := list(islice(finished, PAIRS_MAX)):
             self._ledger.command(remove(pairs))
@@ -91,6 +101,8 @@ class LedgerRebuild:
             while batch := list(islice(reserved_keys, KEYS_PER_MARK)):
                 self._ledger.execute(batch, outcome=outcome)  # marks the keys, and runs nothing
             queued -= keys
+        for first in range(0, len(links), LINKS_PER_CALL):
+            store_links(self._ledger, links[first : first + LINKS_PER_CALL], KAFKA_TIMEOUT_S)
         rebuild_bursts(self._kafka, self._prefix, self._ledger, self._orders.bursts, now_ms)
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in keys_by_outcome.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
@@ -118,10 +130,15 @@ class LedgerRebuild:
                 ended[Outcome(run.state)].add(run.key)
         return ended
 
-    def _queued(self) -> BitMap64:
-        """Return the keys of the tasks that are still queued in Kafka, including delayed tasks."""
+    def _queued(self) -> tuple[BitMap64, int]:
+        """Return the keys of the tasks that are still queued or delayed in Kafka, and their highest dependency."""
+        keys, highest = BitMap64(), 0
         with OpenRecords.of_cluster(self._kafka, self._prefix, KAFKA_TIMEOUT_S, delayed=True) as records:
-            return BitMap64(_decode_keys(key for batch in records.read() for key, _ in batch))
+            for topic, messages in records.batches():
+                keys.update(_decode_keys(message.key() for message in messages))
+                for _, envelope in dependents_in(topic, messages):
+                    highest = max(highest, highest_key(packed_dependencies(envelope)))
+        return keys, highest
 
     def _runs(self, since_ms: int) -> Iterator[EndedRun]:
         for block in self._history():
@@ -137,6 +154,13 @@ class LedgerRebuild:
     def _records(self, topic: str) -> Iterator[StoredRecord]:
         with TopicSlice(self._kafka, topic, timeout_s=KAFKA_TIMEOUT_S) as reader:
             yield from reader.records("")  # an empty cursor starts at the beginning
+
+
+def links_in(dead_topic_records: Iterable[StoredRecord]) -> Iterator[Link]:
+    """Yield the links of the retries that the dead-letter topic records."""
+    for record in dead_topic_records:
+        if isinstance(settlement := decode_dead(record.value), Settlement):
+            yield from filter(None, (recorded_link(key, settlement) for key in _decode_keys([record.key])))
 
 
 def _decode_keys(raw_keys: Iterable[bytes | None]) -> Iterator[int]:

@@ -1,8 +1,8 @@
 """Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else.
 
 Every node applies the topics' settings when it starts, and again after a topic was replaced. It then keeps reviewing
-them, and looks for deleted tasks. The leader also keeps the owner record current, counts the delayed tasks and deletes
-old dead-letter records.
+them, and looks for deleted tasks and lost dependencies. The leader also keeps the owner record current, counts the
+delayed tasks and deletes old dead-letter records.
 
 The leader is the Raft leader, as `KeyService` reports it. The *owner record* says which cluster and nodes use the
 topics.
@@ -17,6 +17,7 @@ from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.topics.deletion_audit import DeletionAudit
+from quorate.cluster.node.topics.lost_dependencies import LostDependencies
 from quorate.cluster.node.topics.lost_orders import LostOrders
 from quorate.cluster.node.topics.topic_review import TopicReview
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
@@ -44,11 +45,13 @@ class TopicChores:
         ownership: TopicOwnership,
         watch: TopicWatch,
         audit: DeletionAudit,
+        lost_dependencies: LostDependencies,
     ) -> None:
         self._settings, self._ledger = context.settings, context.ledger
         self._settled, self._ownership = settled, ownership
         self._follower = TopicFollower(watch, watch.topics)
         self._lost_orders = LostOrders(context.settings, context.ledger, context.orders, watch)
+        self._lost_dependencies = lost_dependencies
         self._audit, self._review = audit, TopicReview(context.settings, watch.problems)
         self.delayed: int | None = None
         self._thread = WatchedThread("topic-chores", self._run, context.failed, stop_s=STOP_S)
@@ -72,6 +75,7 @@ class TopicChores:
         self._review.review_if_due()
         self._audit.audit_if_due()
         self._check_orders()
+        self._lost_dependencies.check()
 
     def _check_orders(self) -> None:
         """Unblock the order keys whose tasks were deleted. Every voter does this, as the leader may change."""

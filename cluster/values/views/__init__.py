@@ -17,7 +17,15 @@ from quorate.cluster.values.views.handlers import (
     SourceView,
     WaitingView,
 )
-from quorate.cluster.values.views.history import ExplainView, HistoryPage, RunView, TaskFilter, WhyView
+from quorate.cluster.values.views.history import (
+    DependenciesView,
+    DependentsView,
+    ExplainView,
+    HistoryPage,
+    RunView,
+    TaskFilter,
+    WhyView,
+)
 from quorate.cluster.values.views.lanes import (
     BacklogView,
     ChangeView,
@@ -48,6 +56,8 @@ __all__ = [
     "DeadView",
     "DelayedPage",
     "DelayedView",
+    "DependenciesView",
+    "DependentsView",
     "DoubtView",
     "DoubtsPage",
     "DrainState",

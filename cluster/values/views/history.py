@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from quorate.cluster.values.task import TaskDescription
+from quorate.cluster.values.task import TaskCounts, TaskDescription
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,6 +104,34 @@ class WhyView:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DependenciesView:
+    """The tasks that a task runs after. A dead one that was retried counts in the state of its retry.
+
+    Attributes:
+        counts: Their number in each state.
+        dead: The keys of the first 20 dead ones.
+    """
+
+    counts: TaskCounts
+    dead: tuple[int, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DependentsView:
+    """The unfinished tasks that have a task in their `after` option.
+
+    Attributes:
+        keys: The keys of the first 20.
+        count: Their number.
+        is_complete: `False` if the backlog was too large to search in time, so that there may be more.
+    """
+
+    keys: tuple[int, ...] = ()
+    count: int = 0
+    is_complete: bool = True
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ExplainView:
     """A task's state and the reasons for it, from `Client.explain`.
 
@@ -119,6 +147,8 @@ class ExplainView:
         traceback: The traceback of that error, or empty.
         arguments: The encoded arguments of an unfinished task, or `None` if its record was not found.
         description: Its tenant and options, or `None` if they were not found.
+        dependencies: The tasks that it runs after, or `None` if it has none or its record was not found.
+        dependents: The tasks that wait for it, or `None` unless it is unfinished or dead.
     """
 
     key: int
@@ -132,3 +162,5 @@ class ExplainView:
     traceback: str = ""
     arguments: bytes | None = None
     description: TaskDescription | None = None
+    dependencies: DependenciesView | None = None
+    dependents: DependentsView | None = None

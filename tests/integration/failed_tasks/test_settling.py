@@ -16,7 +16,7 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.span_reader import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
-from quorate.cluster.node.dependencies.verdict import DEAD_VALUE
+from quorate.cluster.node.dependencies.links import link_value
 from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.dead_record import encode_dead
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
@@ -178,9 +178,9 @@ def test_an_interrupted_retry_resumes_with_the_same_key(harness: ClusterHarness,
     # Given
     with ledger_member(harness.client, tmp_path) as member:
         first, second = member.reserve(2)
-        member.bind(f"{DEAD_VALUE}{unstored}", first, FAR_MS)
-        member.bind(f"{DEAD_VALUE}{stored}", second, FAR_MS)
-        member.confirm(f"{DEAD_VALUE}{stored}", second)
+        member.bind(link_value(unstored), first, FAR_MS)
+        member.bind(link_value(stored), second, FAR_MS)
+        member.confirm(link_value(stored), second)
         # When
         done = harness.settle("retry", DeadFilter(keys=(unstored, stored)))
     # Then
@@ -195,7 +195,7 @@ def test_a_correction_is_refused_once_another_retry_has_its_key(harness: Cluster
     [key] = harness.kill_tasks(tmp_path / "pump", 1)
     with ledger_member(harness.client, tmp_path) as member:
         [earlier] = member.reserve(1)
-        member.bind(f"{DEAD_VALUE}{key}", earlier, FAR_MS)
+        member.bind(link_value(key), earlier, FAR_MS)
     with pytest.raises(Refused, match=f"has reserved the key {earlier}"):
         harness.client.retry_dead(key, [str(harness.effects), str(tmp_path)])
     assert harness.stored([earlier]) == [0]

@@ -80,7 +80,7 @@ def test_the_executed_keys_of_a_set_are_found_by_outcome(marks, keys, outcomes):
 def test_a_task_after_many_is_judged_a_few_times_in_whatever_order_they_finish(order):
     ledger, keys = Reads(), range(1, 50_001)
     waiting, unmarked, looks = Dependencies(pack_keys(keys)), iter(order(keys)), 0
-    while isinstance(verdict := judge(waiting, ledger, bool), Wait):
+    while isinstance(verdict := judge(waiting, ledger, {}), Wait):
         ledger.mark(*iter(unmarked.__next__, verdict.key), verdict.key)
         looks += 1
     assert isinstance(verdict, Start)

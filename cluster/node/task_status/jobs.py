@@ -1,0 +1,110 @@
+"""Reads the tasks of a job from Kafka, for the searches in `dependencies/job_graph.py`.
+
+No index leads from a task to its dependents, because every submit would pay for it. A search for dependents therefore
+reads all unfinished records, including the delayed ones.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+
+from quorate.cluster.clocks import seconds_left
+from quorate.cluster.kafka.access.clients import reading
+from quorate.cluster.kafka.queries.open_dependents import dependents_in
+from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.node.dead_letters.dead import NOT_READ
+from quorate.cluster.node.dependencies import job_graph
+from quorate.cluster.node.dependencies.links import Keys
+from quorate.cluster.node.dependencies.reports import dependents_view
+from quorate.cluster.node.results.result_reader import ResultReader
+from quorate.cluster.values.errors import RecordError, Unavailable
+from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.views import DependentsView
+from quorate.consensus import ConsensusError, KeyService
+
+KAFKA_TIMEOUT_S = 8.0
+BARRIER_S = 2.0
+DEAD_RECORDS_MAX = 200  # read together; each can have a megabyte
+
+
+@dataclass(eq=False)
+class Jobs:
+    """Finds the dependents and the dead dependencies of tasks. Thread-safe."""
+
+    settings: NodeSettings
+    ledger: KeyService
+    results: ResultReader
+
+    def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """See `job_graph.all_dependents`. Raises `Unavailable` unless the search is complete."""
+        found: dict[int, bytes] = {}
+        self._read_dependents(found, time.monotonic() + timeout_s)
+        self._catch_up()
+        return job_graph.all_dependents(keys, self._unfinished(found), self.ledger)
+
+    def direct_dependents(self, key: int, *, timeout_s: float) -> DependentsView:
+        """Return the tasks that wait for `key`, as far as they were found in time."""
+        found, is_complete = dict[int, bytes](), False
+        with suppress(Unavailable):
+            self._read_dependents(found, time.monotonic() + timeout_s)
+            is_complete = True
+        return dependents_view(key, self._unfinished(found), self.ledger, is_complete=is_complete)
+
+    def dead_dependencies(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
+        """See `job_graph.dead_dependencies`. Raises `Unavailable`."""
+        deadline = time.monotonic() + timeout_s
+        self._catch_up()
+        unsettled = self.results.unsettled_dead() if self.results.has_read_all_dead(timeout_s / 2) else None
+        if unsettled is None:
+            raise Unavailable(NOT_READ)
+        # A task that is not dead has no dead record. One that was already retried still leads to its dependencies.
+        read = partial(self._packed_of_dead, {*keys}, unsettled.keys, deadline)
+        return job_graph.dead_dependencies(keys, read, self.ledger)
+
+    def _catch_up(self) -> None:
+        """Wait for the newest links and outcomes. Raises `Unavailable`."""
+        try:
+            self.ledger.barrier(timeout_s=BARRIER_S)
+        except (ConsensusError, TimeoutError):
+            raise Unavailable("no quorum responded in time: try again") from None
+
+    def _unfinished(self, found: dict[int, bytes]) -> dict[int, bytes]:
+        executed = self.ledger.executed(list(found))
+        return {key: packed for (key, packed), is_over in zip(found.items(), executed, strict=True) if not is_over}
+
+    def _read_dependents(self, found: dict[int, bytes], deadline: float) -> None:
+        """Add the packed dependencies of each task's latest attempt to `found`. Raises `Unavailable`."""
+        kafka, timeout_s = self.settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
+        attempts: dict[int, int] = {}
+        with (
+            reading("the tasks"),
+            OpenRecords.of_cluster(kafka, self.settings.prefix, timeout_s, delayed=True) as records,
+        ):
+            for topic, messages in records.batches():
+                for key, envelope in dependents_in(topic, messages):
+                    if envelope.after >= attempts.get(key, 0):
+                        attempts[key], found[key] = envelope.after, job_graph.packed_dependencies(envelope)
+                if time.monotonic() >= deadline and records.records_read < records.total:
+                    raise Unavailable(
+                        f"the search for dependents read only {records.records_read:,} of {records.total:,} records in "
+                        "time: use a longer timeout"
+                    )
+
+    def _packed_of_dead(
+        self, roots: Keys, dead_letters: Keys, deadline: float, keys: Sequence[int]
+    ) -> dict[int, bytes]:
+        keys, found = [key for key in keys if key in roots or key in dead_letters], dict[int, bytes]()
+        for first in range(0, len(keys), DEAD_RECORDS_MAX):
+            part = keys[first : first + DEAD_RECORDS_MAX]
+            records = self.results.dead_records(part, seconds_left(deadline))
+            if time.monotonic() >= deadline or any(key in dead_letters and key not in records for key in part):
+                raise Unavailable("the dead tasks of the job could not be read in time: use a longer timeout")
+            for key, record in records.items():
+                with suppress(RecordError):
+                    found[key] = job_graph.packed_dependencies(decode_envelope(record.value))
+        return found
