@@ -14,7 +14,7 @@ from typing import Any, Concatenate, Unpack, overload
 
 from quorate.cluster.client.administration.blocking_calls import Page, Value
 from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
-from quorate.cluster.client.call_parts import CONCURRENT_CALLS
+from quorate.cluster.client.call_parts import CONCURRENT_CALLS, job_filters
 from quorate.cluster.client.caller import caller, utc_offset_s
 from quorate.cluster.client.client import Leading, P, R
 from quorate.cluster.client.client_state import ClientState
@@ -208,12 +208,11 @@ class AsyncClient(ClientState):
         await self._run(self._conversation.wait(keys, timeout_s))
 
     async def cancel(
-        self, keys: Sequence[int], *, kill: bool = False, timeout_s: float | None = None
+        self, keys: Sequence[int], *, kill: bool = False, dependents: bool = False, timeout_s: float | None = None
     ) -> list[Cancellation]:
         """Cancel tasks. See `Client.cancel`."""
-        steps = self._conversation.cancel(
-            keys, kill, self._or_default(timeout_s), is_timeout_per_request=timeout_s is None
-        )
+        cancel = self._conversation.cancel_job if dependents else self._conversation.cancel
+        steps = cancel(keys, kill, self._or_default(timeout_s), is_timeout_per_request=timeout_s is None)
         return await self._run(steps)
 
     async def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:
@@ -336,6 +335,16 @@ class AsyncClient(ClientState):
     async def retry_dead(self, key: int, arguments: Arguments, *, who: str | None = None) -> int:
         """Retry a dead task with corrected arguments. See `Client.retry_dead`."""
         return await self._run(self._conversation.retry_dead(key, arguments, who or caller(), self._timeout_s))
+
+    async def dead_dependencies(self, keys: Sequence[int]) -> list[int]:
+        """Find the dead tasks that these dead tasks need. See `Client.dead_dependencies`."""
+        return await self._run(self._conversation.dead_dependencies(keys, self._timeout_s))
+
+    async def retry_job(self, keys: Sequence[int], *, who: str | None = None) -> AsyncIterator[SettledPage]:
+        """Retry dead tasks with their dead dependencies, with `async for`. See `Client.retry_job`."""
+        for chosen in job_filters(await self.dead_dependencies(keys), keys):
+            async for page in self.settle_dead("retry", chosen, who=who):
+                yield page
 
     async def find_unique(self, value: str) -> int:
         """Return the key of the task that has an idempotency key, or 0. See `Client.find_unique`."""

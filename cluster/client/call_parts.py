@@ -9,6 +9,7 @@ from itertools import accumulate
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.similar_tasks import must_arrive_in_order, select, sizes_of
 from quorate.cluster.values.task import NewTask
+from quorate.cluster.values.views import DeadFilter
 from quorate.executor.internal_api import MESSAGE_BYTES_MAX
 
 CONCURRENT_CALLS = 3  # per bulk submit: one being built, one in transit and one being answered
@@ -17,6 +18,11 @@ KEYS_BLOCK = 64  # keys that a client reserves per Raft round trip; those left w
 
 def key_parts(keys: Sequence[int]) -> list[list[int]]:
     return [list(keys[start : start + wire.TASKS_MAX]) for start in range(0, len(keys), wire.TASKS_MAX)]
+
+
+def job_filters(dependencies: Sequence[int], keys: Sequence[int]) -> list[DeadFilter]:
+    """Return the selections with which dead tasks are retried after their `dependencies`, each task once."""
+    return [DeadFilter(keys=tuple(part)) for part in key_parts(list(dict.fromkeys([*dependencies, *keys])))]
 
 
 def submit_parts(tasks: Sequence[NewTask]) -> list[Sequence[NewTask]]:

@@ -348,22 +348,24 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         """
         self._wait(self._conversation.wait(keys, timeout_s))
 
-    def cancel(self, keys: Sequence[int], *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
+    def cancel(
+        self, keys: Sequence[int], *, kill: bool = False, dependents: bool = False, timeout_s: float | None = None
+    ) -> list[Cancellation]:
         """Cancel tasks, as `TaskHandle.cancel` does. The call is safe to repeat.
 
         Args:
             keys: The tasks' keys.
             kill: Kill the workers of tasks that have not stopped after one second.
+            dependents: Also cancel the unfinished tasks that have one of these in `after`, and their dependents in turn.
             timeout_s: Deadline in seconds for the whole call. By default, each request of up to 1,000 tasks gets the
                 client's timeout.
 
         Returns:
-            One `Cancellation` per key, in order. The state `UNSURE` means that the task may be running on a node that
-            did not respond before the deadline; call again.
+            One `Cancellation` per key, in order, followed by one for each dependent. The state `UNSURE` means that the
+            task may be running on a node that did not respond before the deadline; call again.
         """
-        steps = self._conversation.cancel(
-            keys, kill, self._or_default(timeout_s), is_timeout_per_request=timeout_s is None
-        )
+        cancel = self._conversation.cancel_job if dependents else self._conversation.cancel
+        steps = cancel(keys, kill, self._or_default(timeout_s), is_timeout_per_request=timeout_s is None)
         return self._run(steps)
 
     def result(self, key: int, timeout_s: float = TIMEOUT_S) -> Any:

@@ -26,7 +26,9 @@ class BlockingClient(Protocol):
     def status(self, key: int) -> TaskStatus: ...
     def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
     def result(self, key: int, timeout_s: float = ...) -> Any: ...
-    def cancel(self, keys: Sequence[int], *, kill: bool = ..., timeout_s: float | None = ...) -> list[Cancellation]: ...
+    def cancel(
+        self, keys: Sequence[int], *, kill: bool = ..., dependents: bool = ..., timeout_s: float | None = ...
+    ) -> list[Cancellation]: ...
 
 
 class AwaitableClient(Protocol):
@@ -36,7 +38,7 @@ class AwaitableClient(Protocol):
     async def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
     async def result(self, key: int, timeout_s: float = ...) -> Any: ...
     async def cancel(
-        self, keys: Sequence[int], *, kill: bool = ..., timeout_s: float | None = ...
+        self, keys: Sequence[int], *, kill: bool = ..., dependents: bool = ..., timeout_s: float | None = ...
     ) -> list[Cancellation]: ...
 
 
@@ -132,7 +134,7 @@ class TaskHandle(_Handle[BlockingClient, Returned]):
         """
         return self._client.result(self.key, timeout_s)
 
-    def cancel(self, *, kill: bool = False) -> Cancellation:
+    def cancel(self, *, kill: bool = False, dependents: bool = False) -> Cancellation:
         """Cancel the task, so that no further attempt starts, and interrupt it if it is running.
 
         If a running task does not stop immediately, the state is `CancelState.RUNNING`; call `wait` to find out when it
@@ -140,6 +142,7 @@ class TaskHandle(_Handle[BlockingClient, Returned]):
 
         Args:
             kill: Kill the worker if the task has not stopped after one second.
+            dependents: Also cancel the tasks that wait for it, directly or indirectly, instead of dead-lettering them.
 
         Returns:
             A `Cancellation`, which is truthy if the task is cancelled.
@@ -147,7 +150,7 @@ class TaskHandle(_Handle[BlockingClient, Returned]):
         Raises:
             Unavailable: No node or no quorum was available. It is safe to call again.
         """
-        return self._client.cancel([self.key], kill=kill)[0]
+        return self._client.cancel([self.key], kill=kill, dependents=dependents)[0]
 
 
 class AsyncTaskHandle(_Handle[AwaitableClient, Returned]):
@@ -190,9 +193,9 @@ class AsyncTaskHandle(_Handle[AwaitableClient, Returned]):
         """Wait until the task has finished and return its result. See `TaskHandle.result`."""
         return await self._client.result(self.key, timeout_s)
 
-    async def cancel(self, *, kill: bool = False) -> Cancellation:
+    async def cancel(self, *, kill: bool = False, dependents: bool = False) -> Cancellation:
         """Cancel the task. See `TaskHandle.cancel`."""
-        return (await self._client.cancel([self.key], kill=kill))[0]
+        return (await self._client.cancel([self.key], kill=kill, dependents=dependents))[0]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -319,20 +322,23 @@ class TaskGroup(_Group[TaskHandle[Returned]]):
         by_key = {one.key: _value(one) for one in self.results(timeout_s)}  # type: ignore[attr-defined]
         return [by_key[key] for key in self.keys]
 
-    def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
+    def cancel(
+        self, *, kill: bool = False, dependents: bool = False, timeout_s: float | None = None
+    ) -> list[Cancellation]:
         """Cancel all tasks of the group, as `TaskHandle.cancel` does.
 
         Args:
             kill: Kill the workers of tasks that have not stopped after one second.
+            dependents: Also cancel the tasks that wait for them, as for `Client.cancel`.
             timeout_s: Deadline in seconds, as for `Client.cancel`.
 
         Returns:
-            One `Cancellation` per task, in order.
+            One `Cancellation` per task, in order, followed by one for each dependent.
 
         Raises:
             Unavailable: No node or no quorum was available. It is safe to call again.
         """
-        return self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
+        return self._client.cancel(self.keys, kill=kill, dependents=dependents, timeout_s=timeout_s)
 
 
 class AsyncTaskGroup(_Group[AsyncTaskHandle[Returned]]):
@@ -370,9 +376,11 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle[Returned]]):
         by_key = {one.key: _value(one) async for one in self.results(timeout_s)}  # type: ignore[attr-defined]
         return [by_key[key] for key in self.keys]
 
-    async def cancel(self, *, kill: bool = False, timeout_s: float | None = None) -> list[Cancellation]:
+    async def cancel(
+        self, *, kill: bool = False, dependents: bool = False, timeout_s: float | None = None
+    ) -> list[Cancellation]:
         """Cancel all tasks of the group. See `TaskGroup.cancel`."""
-        return await self._client.cancel(self.keys, kill=kill, timeout_s=timeout_s)
+        return await self._client.cancel(self.keys, kill=kill, dependents=dependents, timeout_s=timeout_s)
 
 
 def _value(one: Finished) -> Any:

@@ -20,7 +20,7 @@ from quorate.cluster.rpc.liveness import REPORT_PATIENCE_S
 from quorate.cluster.rpc.operator_calls import CALLS, OF_TENANT, request_of, value_of
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import Refused, Unavailable
-from quorate.cluster.values.task import OutputView
+from quorate.cluster.values.task import Cancellation, OutputView
 from quorate.cluster.values.views import (
     DeadFilter,
     DeadPage,
@@ -126,6 +126,27 @@ class OperatorConversation(Conversation):
         [new_key] = yield from self.draw(1, timeout_s)  # by which a node recognizes a repeated request
         yield from self.ask("RetryDead", timeout_s, key=key, new_key=new_key, arguments=encoded, zones=zones, who=who)
         return new_key
+
+    def dead_dependencies(self, keys: Sequence[int], timeout_s: float) -> Steps[list[int]]:
+        """Return the tasks in the dead-letter queue that these dead tasks need, in the order in which to retry them."""
+        return (yield from self.ask("DeadDependencies", timeout_s, keys=list(keys))) if keys else []
+
+    def cancel_job(
+        self, keys: Sequence[int], is_forced: bool, timeout_s: float, *, is_timeout_per_request: bool = False
+    ) -> Steps[list[Cancellation]]:
+        """Like `cancel`, and append the answers for the tasks that wait for these, directly or indirectly.
+
+        A task is cancelled before its dependencies, which would otherwise dead-letter it. A repeated call therefore
+        also finds all that an interrupted one has left.
+        """
+        deadline = self.clock() + timeout_s
+        dependents: list[int] = (yield from self.ask("Dependents", timeout_s, keys=list(keys))) if keys else []
+        left_s = timeout_s if is_timeout_per_request else deadline - self.clock()
+        answers = yield from self.cancel(
+            [*dependents, *keys], is_forced, left_s, is_timeout_per_request=is_timeout_per_request
+        )
+        given = set(keys)
+        return answers[len(dependents) :] + [one for one in answers[: len(dependents)][::-1] if one.key not in given]
 
     def limits(self, with_tenants: bool, tenant: str, timeout_s: float) -> Steps[LimitsView]:
         """Return the limits that are in effect."""

@@ -18,7 +18,7 @@ from typing import Any
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.views import DeadFilter, DoubtsPage
+from quorate.cluster.values.views import DeadFilter, DoubtsPage, SettledPage
 from quorate.cluster.web.lists import dead_filter, key_of
 
 BATCH_KEYS = 1000
@@ -29,7 +29,9 @@ Messages = AsyncIterator[str]  # progress messages; the last one is the outcome
 
 
 async def cancel(client: AsyncClient, params: Parameters, who: str) -> Messages:
-    answers = await client.cancel(_keys(params), kill=bool(params.get("kill")))
+    answers = await client.cancel(
+        _keys(params), kill=bool(params.get("kill")), dependents=bool(params.get("dependents"))
+    )
     counts = Counter(answer.state.value for answer in answers)
     yield ", ".join(f"{count:,} {state}" for state, count in counts.items())
 
@@ -69,18 +71,27 @@ def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, 
             chosen = dead_filter({str(name): str(value) for name, value in params["filter"].items()})
         else:
             raise Refused("no dead tasks were selected: pass names or a filter")
-        count, errors, new_keys = 0, Counter[str](), list[int]()
-        async for page in client.settle_dead(verb, chosen, who=who):
-            count += sum(not task.error for task in page.tasks)
-            errors.update(task.error for task in page.tasks if task.error)
-            new_keys += [task.new_key for task in page.tasks if task.new_key and not task.error]
-            del new_keys[NEW_KEYS_SHOWN:]
-            yield f"{count:,} {outcome_text}; {page.looked:,} of {page.total:,} records searched"
-        # Each retry creates a new task. Their keys are shown only if there are at most `NEW_KEYS_SHOWN`.
-        new_tasks = " as " + ", ".join(f"task {key}" for key in new_keys) if 0 < len(new_keys) == count else ""
-        yield f"{count:,} {outcome_text}{new_tasks}{_commonest(errors)}"
+        async for message in _settling(client.settle_dead(verb, chosen, who=who), outcome_text):
+            yield message
 
     return retry_or_discard
+
+
+def retry_job(client: AsyncClient, params: Parameters, who: str) -> Messages:
+    return _settling(client.retry_job(_keys(params), who=who), "resubmitted")
+
+
+async def _settling(pages: AsyncIterator[SettledPage], outcome_text: str) -> Messages:
+    count, errors, new_keys = 0, Counter[str](), list[int]()
+    async for page in pages:
+        count += sum(not task.error for task in page.tasks)
+        errors.update(task.error for task in page.tasks if task.error)
+        new_keys += [task.new_key for task in page.tasks if task.new_key and not task.error]
+        del new_keys[NEW_KEYS_SHOWN:]
+        yield f"{count:,} {outcome_text}; {page.looked:,} of {page.total:,} records searched"
+    # Each retry creates a new task. Their keys are shown only if there are at most `NEW_KEYS_SHOWN`.
+    new_tasks = " as " + ", ".join(f"task {key}" for key in new_keys) if 0 < len(new_keys) == count else ""
+    yield f"{count:,} {outcome_text}{new_tasks}{_commonest(errors)}"
 
 
 async def retry_corrected(client: AsyncClient, params: Parameters, who: str) -> Messages:
@@ -172,6 +183,7 @@ ACTIONS: Mapping[str, Callable[[AsyncClient, Parameters, str], Messages]] = {
     "cancel-delayed": cancel_delayed,
     "run-now": run_now,
     "dead-retry": _dead_letter_action("retry", "resubmitted"),
+    "dead-retry-job": retry_job,
     "dead-correct": retry_corrected,
     "dead-discard": _dead_letter_action("discard", "discarded"),
     "doubt-executed": _doubt_action("executed", "marked as done"),

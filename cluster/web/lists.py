@@ -81,6 +81,10 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
         "arguments": None if view.arguments is None else arguments_text(view.arguments),
         "progress": None if status.progress is None else asdict(status.progress),
     }
+    if (dependencies := view.dependencies) is not None:
+        details["dependencies"] = {"counts": asdict(dependencies.counts), "dead": list(map(str, dependencies.dead))}
+    if (dependents := view.dependents) is not None:
+        details["dependents"] = {**asdict(dependents), "keys": list(map(str, dependents.keys))}
     with suppress(QuorateError):
         output = await client.output(key)
         details["output"] = None if output is None else {"node": output.node, "text": _truncated(output.text)}

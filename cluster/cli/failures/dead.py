@@ -40,7 +40,7 @@ from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.log.records import parse_place
 from quorate.cluster.values.task_ids import key_or_alias
-from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledView
+from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, SettledPage, SettledView
 
 NAMES_MAX = 1000  # per command line
 ERRORS_SHOWN = 5
@@ -155,6 +155,12 @@ def retry_dead(
         str | None,
         typer.Option("--args", help="Corrected arguments for one task: a JSON list (positional) or object (keyword)."),
     ] = None,
+    with_dependencies: Annotated[
+        bool,
+        typer.Option(
+            "--with-dependencies", help="Also retry the dead tasks that these run after, directly or indirectly."
+        ),
+    ] = False,
     select_all: AllOption = False,
     yes: YesOption = False,
     who: WhoOption = None,
@@ -164,11 +170,16 @@ def retry_dead(
 
     If the command is interrupted, run it again. No task is retried twice.
     """
+    if with_dependencies:
+        if args is not None or not selection.keys or selection != DeadFilter(keys=selection.keys):
+            raise Refused("--with-dependencies needs task keys, and cannot be combined with a filter or --args")
+        _settle(client.retry_job(selection.keys, who=who), "retry", selection, json_output)
+        return
     if args is not None:
         _retry_corrected(client, selection, args, who, json_output)
         return
     _confirm("Retry", selection, select_all, is_confirmed=yes or json_output)
-    _retry_or_discard(client, "retry", selection, who, json_output)
+    _settle(client.settle_dead("retry", selection, who=who), "retry", selection, json_output)
 
 
 @dead.command("discard")
@@ -187,7 +198,7 @@ def discard_dead(
     Their records are kept, so `quorate dead show KEY` still finds them.
     """
     _confirm("Discard", selection, select_all, is_confirmed=yes or json_output)
-    _retry_or_discard(client, "discard", selection, who, json_output)
+    _settle(client.settle_dead("discard", selection, who=who), "discard", selection, json_output)
 
 
 def _retry_corrected(client: Client, selection: DeadFilter, args: str, who: str | None, json_output: bool) -> None:
@@ -199,14 +210,14 @@ def _retry_corrected(client: Client, selection: DeadFilter, args: str, who: str 
     print_either(json_output, described, f"{key} is now {new_key}")
 
 
-def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str | None, json_output: bool) -> None:
-    """Apply `verb`, "retry" or "discard", and print the result. Exit with an error if a task is missing or fails."""
+def _settle(pages: Iterable[SettledPage], verb: str, selection: DeadFilter, json_output: bool) -> None:
+    """Request the pages of a "retry" or "discard", and print the result. Exit with an error if a task is missing or fails."""
     columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), TimeRemainingColumn())
     done: list[SettledView] = []
     failed: list[SettledView] = []
     with Progress(*columns, console=Console(stderr=True)) as progress:
         bar = progress.add_task(verb, total=None)
-        for page in client.settle_dead(verb, selection, who=who):
+        for page in pages:
             for task in page.tasks:
                 (failed if task.error else done).append(task)
             progress.update(bar, total=page.total, completed=page.looked, description=f"{verb}: {len(done)} done")
@@ -215,7 +226,7 @@ def _retry_or_discard(client: Client, verb: str, selection: DeadFilter, who: str
     else:
         echo(f"{len(done)} {'resubmitted' if verb == 'retry' else 'discarded'}")
         if verb == "retry" and selection.keys:
-            for task in done:
+            for task in done[-NAMES_MAX:]:
                 echo(f"{task.key} is now {task.new_key}")
         for task in failed[:ERRORS_SHOWN]:
             echo(f"{task.key or task.place}: {task.error}")

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.task_text import as_json, decoded_arguments, options_text
@@ -18,7 +19,7 @@ STATE_VERBS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "bec
 
 @with_client
 def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
-    """Explain why a task has not run yet or ran twice, and show its arguments, history and last traceback."""
+    """Explain why a task has not run yet or ran twice, and show its job, arguments, history and last traceback."""
     view = client.explain(key)
     if json_output:
         print_json(as_json(view))
@@ -26,6 +27,8 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
     echo(" ".join(filter(None, (str(key), view.handler, view.state, options_text(view.description)))))
     for why in view.whys:
         echo(f"  {why.sentence}")
+    for line in _job_lines(view):
+        echo(line)
     if view.arguments is not None:
         echo(f"arguments {decoded_arguments(view.arguments)}")
     if events := list(_events(view)):
@@ -36,6 +39,23 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
         echo("last error")
         for line in view.traceback.strip().splitlines():
             echo(f"  {line}")
+
+
+def _job_lines(view: ExplainView) -> Iterator[str]:
+    if (dependencies := view.dependencies) is not None:
+        counts = asdict(dependencies.counts).items()
+        yield "dependencies " + ", ".join(f"{count:,} {state.replace('_', ' ')}" for state, count in counts if count)
+        if dependencies.dead:
+            yield f"  dead: {_listed(dependencies.dead, dependencies.counts.dead)}"
+    if (dependents := view.dependents) is not None:
+        if dependents.count:
+            yield f"dependents {_listed(dependents.keys, dependents.count)}"
+        if not dependents.is_complete:
+            yield "the search for dependents did not finish in time"
+
+
+def _listed(keys: Sequence[int], count: int) -> str:
+    return ", ".join(map(str, keys)) + (f" and {count - len(keys):,} more" if count > len(keys) else "")
 
 
 def _events(view: ExplainView) -> Iterator[tuple[int, str]]:

@@ -31,6 +31,9 @@ def cancel(
     kill: Annotated[
         bool, typer.Option("--kill", help="Kill the worker if a running task has not stopped after one second.")
     ] = False,
+    dependents: Annotated[
+        bool, typer.Option("--dependents", help="Also cancel the tasks that wait for these, directly or indirectly.")
+    ] = False,
     file: Annotated[
         Path | None,
         typer.Option(help="Cancel all tasks that were submitted from this file with `quorate submit --file`."),
@@ -45,7 +48,7 @@ def cancel(
     if (file is None) == (not keys):
         raise SettingsError("nothing to cancel: give either task keys or --file tasks.jsonl")
     wanted = submitted_keys(file) if file is not None else keys or []
-    answers = client.cancel(wanted, kill=kill, timeout_s=timeout_s)
+    answers = client.cancel(wanted, kill=kill, dependents=dependents, timeout_s=timeout_s)
     if json_output:
         print_json([{**asdict(cancellation), "state": cancellation.state.value} for cancellation in answers])
     else:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from quorate.cluster.client.administration.blocking_calls import BlockingCalls
+from quorate.cluster.client.call_parts import job_filters
 from quorate.cluster.client.caller import caller, utc_offset_s
 from quorate.cluster.client.submitting.new_tasks import Arguments
 from quorate.cluster.values.task import OutputView
@@ -221,6 +222,32 @@ class TaskMethods(BlockingCalls):
             Refused: The arguments do not fit the handler, or the task is not dead or was already retried or discarded.
         """
         return self._run(self._conversation.retry_dead(key, arguments, who or caller(), self._timeout_s))
+
+    def dead_dependencies(self, keys: Sequence[int]) -> list[int]:
+        """Find the tasks in the dead-letter queue that these dead tasks run after, directly or indirectly.
+
+        Args:
+            keys: The dead tasks' keys.
+
+        Returns:
+            The keys of those tasks. Each comes after its own dependencies.
+        """
+        return self._run(self._conversation.dead_dependencies(keys, self._timeout_s))
+
+    def retry_job(self, keys: Sequence[int], *, who: str | None = None) -> Iterator[SettledPage]:
+        """Retry dead tasks together with their `dead_dependencies`, as `quorate dead retry --with-dependencies` does.
+
+        As with `settle_dead`, nothing happens until you iterate over the result, and it is safe to call again.
+
+        Args:
+            keys: The dead tasks' keys, such as that of a job's final step.
+            who: The name to record for the change. The default is `user@host`.
+
+        Yields:
+            One `SettledPage` per request.
+        """
+        for chosen in job_filters(self.dead_dependencies(keys), keys):
+            yield from self.settle_dead("retry", chosen, who=who)
 
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> Iterator[DoubtsPage]:
         """List the tasks in doubt, whose check could not determine whether their effect happened.

@@ -79,6 +79,7 @@ def _paths() -> Json:
         "parameters": [
             key,
             _parameter("kill", "query", {"type": "boolean"}, "Kill the worker if the task ignores the interruption."),
+            _parameter("dependents", "query", {"type": "boolean"}, "Also cancel the tasks that wait for this one."),
         ],
         "responses": {"200": _content("Cancellation", "The outcome; check its state."), **_errors()},
     }

@@ -73,7 +73,7 @@ async def _result(client: AsyncClient, request: Request) -> Response:
 
 async def _cancel(client: AsyncClient, request: Request) -> Response:
     key, kill = key_of(request.path_params["key"]), parse_flag(request.query_params, "kill")
-    (answer,) = await client.cancel([key], kill=kill)
+    answer, *_ = await client.cancel([key], kill=kill, dependents=parse_flag(request.query_params, "dependents"))
     return responses.cancel_response(answer)
 
 
@@ -96,7 +96,7 @@ OPERATIONS: Mapping[str, Mapping[str, Operation]] = {
     "/tasks": {"POST": Operation(_submit, "Submit"), "GET": Operation(_find, "FindUnique", ("unique", "describe"))},
     "/tasks/{key}": {
         "GET": Operation(_status, "Status", ("describe",)),
-        "DELETE": Operation(_cancel, "Cancel", ("kill",)),
+        "DELETE": Operation(_cancel, "Cancel", ("kill", "dependents")),
     },
     "/tasks/{key}/result": {"GET": Operation(_result, "Wait", ("wait_s",))},
 }

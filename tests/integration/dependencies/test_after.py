@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import json
+import sqlite3
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from typer.testing import CliRunner
 
-from quorate import AsyncClient, Client, DeadFilter, Refused, ResultGone, TaskDead, TaskState, WasCancelled
+from quorate import AsyncClient, Client, DeadFilter, Refused, ResultGone, TaskCounts, TaskDead, TaskState, WasCancelled
+from quorate.cluster.cli.main import app
 from quorate.cluster.local.local_cluster import LocalCluster
+from quorate.outbox import Outbox
 from quorate.testing import AsyncMemoryClient, MemoryClient, in_memory
+from quorate.views import DependenciesView, DependentsView
 from tests import waiting
 from tests.integration.dependencies import handlers
 from tests.integration.dependencies.handlers import after_keys, after_order, after_part, after_values, noted
@@ -157,6 +164,101 @@ def test_a_retry_dies_again_if_its_dependency_is_discarded_or_dies_again(
     blamed = settle(client, verb, part.key) or part.key
     with pytest.raises(TaskDead, match=f"task {blamed} had to succeed"):
         client.result(retry, WITHIN_S)
+
+
+def test_a_retry_takes_the_place_of_a_dependency_under_every_condition(client: Client, broken: Path) -> None:
+    part, [late] = client.submit(after_part, 1, str(broken)), client.reserve(1)
+    finished, failed = (
+        client.options(after=[part, late], run_if=name).submit(after_values) for name in ("finished", "failed")
+    )
+    part.wait(WITHIN_S)
+    broken.unlink()
+    settle(client, "retry", part.key)
+    client.options(key=late).submit(after_part, 2)
+    assert finished.result(WITHIN_S) == [1, 2]
+    with pytest.raises(WasCancelled):
+        failed.result(WITHIN_S)
+
+
+def test_a_retry_dies_again_if_the_first_of_its_dead_dependencies_is_discarded(client: Client, broken: Path) -> None:
+    parts = client.submit_many(after_part, [(1, str(broken)), (2, str(broken))])
+    last = client.options(after=parts).submit(after_keys)
+    last.wait(WITHIN_S)
+    retry = settle(client, "retry", last.key)
+    until(lambda: "retry each of them" in explained(client, retry))
+    settle(client, "discard", parts.keys[0])
+    with pytest.raises(TaskDead, match=f"task {parts.keys[0]} had to succeed"):
+        client.result(retry, WITHIN_S)
+
+
+def test_the_unused_key_of_a_duplicate_leads_to_its_original(client: Client, tmp_path: Path) -> None:
+    outbox, connect, lasts = Outbox(client), lambda: sqlite3.connect(tmp_path / "outbox.db"), []
+    with closing(connect()) as connection:
+        outbox.create_table(connection)
+        for numbers in ([(1,), (2,)], [(1,), (2,), (3,)]):
+            connection.execute("BEGIN")
+            keys = outbox.submit_many(connection, after_part, numbers, unique_scope="outbox")
+            lasts.append(outbox.options(after=keys).submit(connection, after_values))
+            connection.commit()
+            outbox.relay(connect).run_once()
+    assert [client.result(key, WITHIN_S) for key in lasts] == [[1, 2], [1, 2, 3]]
+    with pytest.raises(WasCancelled, match=f"key {keys[0]} was not used, because its task is a duplicate of task"):
+        client.result(keys[0], WITHIN_S)
+
+
+def test_cancelling_with_dependents_cancels_the_whole_job_and_nothing_else(client: Client, tmp_path: Path) -> None:
+    folder, [never] = str(tmp_path), client.reserve(1)
+    chain = [client.options(after=never).submit(after_order, folder, 0)]
+    for number in range(1, 11):
+        chain.append(
+            client.options(after=chain[-1], delay_s=HOUR_S * (number == 5)).submit(after_order, folder, number)
+        )
+    other = client.options(after=never).submit(after_keys)
+    chain.append(client.options(after=[chain[3], other], run_if="failed").submit(after_keys))
+    assert client.explain(chain[3].key).dependents == DependentsView(keys=(chain[4].key, chain[-1].key), count=2)
+    answers = client.cancel([chain[0].key], dependents=True)
+    assert answers[0].key == chain[0].key
+    assert sorted(one.key for one in answers if one) == [one.key for one in chain]
+    assert client.group([one.key for one in chain]).progress().cancelled == len(chain)
+    assert (other.status().state, noted(folder)) == (TaskState.WAITING, [])
+    assert client.cancel([chain[0].key], dependents=True) == [answers[0]]
+
+
+def test_a_failed_job_is_shown_and_completed_from_its_last_task(client: Client, broken: Path) -> None:
+    parts = client.submit_many(after_part, [(1,), (2, str(broken)), (3, str(broken))])
+    middle = client.options(after=parts, run_if="finished").submit(after_values)
+    last = client.options(after=middle).submit(after_values)
+    last.wait(WITHIN_S)
+    assert client.explain(middle.key).dependencies == DependenciesView(
+        counts=TaskCounts(done=1, dead=2), dead=tuple(parts.keys[1:])
+    )
+    assert f"quorate dead retry {last.key} --with-dependencies" in client.explain(last.key).whys[1].sentence
+    client.wait([again := settle(client, "retry", parts.keys[1])], WITHIN_S)
+    assert client.dead_dependencies([last.key]) == [parts.keys[2], again, middle.key]
+    broken.unlink()
+    retries = {task.key: task.new_key for page in client.retry_job([last.key]) for task in page.tasks}
+    assert client.result(retries[last.key], WITHIN_S) == [[1, 2, 3]]
+    assert not any(task.new_key for page in client.retry_job([last.key]) for task in page.tasks)
+
+
+@pytest.mark.parametrize("client", ["cluster"], indirect=True)
+def test_the_commands_show_retry_and_cancel_a_job(client: Client, broken: Path) -> None:
+    def quorate(*words: object) -> str:
+        result = CliRunner().invoke(app, [*map(str, words), "--api", client.nodes()[0].api])
+        assert result.exit_code == 0, result.output
+        return result.stdout
+
+    part, [never] = client.submit(after_part, 1, str(broken)), client.reserve(1)
+    last = client.options(after=part).submit(after_values)
+    waiting = client.options(after=[last, never]).submit(after_keys)
+    last.wait(WITHIN_S)
+    assert f"dependencies 1 dead\n  dead: {part.key}\ndependents {waiting.key}\n" in quorate("explain", last.key)
+    broken.unlink()
+    retried = json.loads(quorate("dead", "retry", last.key, "--with-dependencies", "--json"))
+    assert sorted(one["key"] for one in retried["done"]) == [part.key, last.key]
+    client.wait([one["new_key"] for one in retried["done"]], WITHIN_S)
+    assert client.explain(waiting.key).dependencies.counts == TaskCounts(done=1, waiting=1)
+    assert quorate("cancel", never, "--dependents") == f"{never} cancelled\n{waiting.key} cancelled\n"
 
 
 def test_a_delayed_dependent_waits_for_both(client: Client) -> None:

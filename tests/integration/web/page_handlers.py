@@ -59,3 +59,9 @@ def invoice(month: str, gate: str) -> None:
     """Run until the file `gate` exists."""
     while not Path(gate).exists():
         time.sleep(0.05)
+
+
+@handler(retry=None)
+def fetch_picture(unless_exists: str) -> None:
+    if unless_exists and Path(unless_exists).exists():
+        raise ConnectionError("the picture server is down")

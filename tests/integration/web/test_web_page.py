@@ -280,10 +280,38 @@ def test_a_task_is_looked_up_and_cancelled(page: Page, shop: Shop) -> None:
     page.keyboard.press("Enter")
     page.get_by_role("link", name=f"task {running.key}").click()
     expect(page.get_by_role("heading", name=f"{running.key}: running")).to_be_visible()
-    page.get_by_role("button", name="Cancel").click()
+    page.get_by_role("button", name="Cancel", exact=True).click()
     confirm(page, "Cancel task")
     until(lambda: running.status().state is TaskState.CANCELLED, "it is cancelled")
     assert dependent.result() == "300/dog.jpg"
+
+
+def test_a_job_is_shown_retried_and_cancelled(page: Page, shop: Shop, tmp_path: Path) -> None:
+    client, [never] = shop.client, shop.client.reserve(1)
+    (broken := tmp_path / "broken").touch()
+    parts = client.submit_many("fetch_picture", [("",), (str(broken),), (str(broken),)])
+    last = client.options(after=parts).submit("resize", "album.jpg")
+    waiting = client.options(after=[last, never]).submit("resize", "cover.jpg")
+    follower = client.options(after=waiting).submit("resize", "back.jpg")
+    last.wait()
+    show(page, shop, f"tasks?key={last.key}")
+    dependencies, dependents = (page.get_by_role("region", name=name) for name in ("Dependencies", "Dependents"))
+    expect(dependencies.get_by_role("definition")).to_have_text(["1", "0", "0", "2"])
+    expect(dependencies.get_by_role("link")).to_have_text([f"task {key}" for key in parts.keys[1:]])
+    expect(dependents.get_by_role("link")).to_have_text([f"task {waiting.key}"])
+    assert (found := Axe().run(page, options=ALL_RULES)).violations_count == 0, found.generate_report()
+    if PICTURES:
+        page.screenshot(path=Path(PICTURES) / "job.png", full_page=True)
+    broken.unlink()
+    page.get_by_role("button", name="Retry with dependencies").click()
+    confirm(page, "Retry with dependencies")
+    expect(page.get_by_text("This task was retried as")).to_be_visible()
+    until(lambda: client.explain(waiting.key).dependencies.counts.done == 1, "the retry has succeeded")
+    show(page, shop, f"tasks?key={waiting.key}")
+    expect(dependents.get_by_role("link")).to_have_text([f"task {follower.key}"])
+    page.get_by_role("button", name="Cancel with dependents").click()
+    confirm(page, "Cancel with dependents")
+    until(lambda: client.group([waiting.key, follower.key]).progress().cancelled == 2, "both are cancelled")
 
 
 def test_runs_are_found_by_handler_state_and_error(page: Page, shop: Shop) -> None:

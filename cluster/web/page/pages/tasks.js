@@ -3,6 +3,7 @@
 import { html, svg, nothing, table, attempts, errorLine, handlerLabel, withCode, figures, options, confirmAction } from "../parts.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
+import { job } from "./job.js";
 
 const STATES = {
   done: "succeeded", failed: "failed, will retry", dead: "failed permanently", abandoned: "abandoned, may have run",
@@ -72,7 +73,8 @@ function detail(one, { mayAct, reload }) {
     ${mayAct && isOpen ? html`<div class="tools">${one.due_ms ? html`<button @click=${runNow}>Run now</button>` : nothing}<button @click=${cancel}>Cancel</button></div>` : nothing}
     ${one.dead ? html`<p>${settlement(one.dead)}</p>` : nothing}
     ${one.doubt ? html`<p><a href="#doubts">Resolve this task</a></p>` : nothing}
-    ${one.runs.length ? timeline(one) : nothing}
+    ${job(one, { mayAct, reload })}
+    ${one.runs.length ? html`${one.dependencies || one.dependents?.count ? html`<h2>Runs</h2>` : nothing}${timeline(one)}` : nothing}
     <ol class="life">
       ${one.submitted_ms ? html`<li><b>Accepted</b> <span class="dim" title=${exactly(one.submitted_ms)}>${moment(one.submitted_ms)}</span></li>` : nothing}
       ${one.runs.map((run) => event(one, run))}</ol>
