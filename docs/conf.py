@@ -33,6 +33,7 @@ navigation = {
             "use/deduplication",
             "use/ordering",
             "use/dependencies",
+            "use/job-recipes",
             "use/debouncing",
             "use/named-limits",
             "use/delays-and-schedules",
