@@ -39,6 +39,7 @@ navigation = {
             "use/delays-and-schedules",
             "use/cancellation",
             "use/outbox",
+            "use/kafka-topics",
             "use/testing",
             "use/celery",
             "use/django-tasks",
