@@ -64,7 +64,8 @@ lint: $(VENV)/.installed
 	@$(BIN)/ruff check .
 	@DENO_NO_UPDATE_CHECK=1 $(BIN)/deno lint --quiet cluster/web/page/*.js cluster/web/page/pages
 	@$(BIN)/python -m docs.tooling.code_blocks build/manual
-	@$(BIN)/mypy -p quorate -p docs -p build.manual -p examples.documents -m tests.declared_types
+	@$(BIN)/mypy -p quorate -p docs -p build.manual -p examples.documents -p examples.jobs \
+		-m examples.kafka_bridge -m tests.declared_types
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"
