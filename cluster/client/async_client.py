@@ -321,10 +321,12 @@ class AsyncClient(ClientState):
             lambda at: self._conversation.history(chosen or TaskFilter(), at, limit, self._timeout_s), cursor
         )
 
-    async def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
+    async def explain(self, key: int, *, zone_s: int | None = None, with_dependents: bool = False) -> ExplainView:
         """Explain a task's state. See `Client.explain`."""
         return await self._run(
-            self._conversation.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s)
+            self._conversation.explain(
+                key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s, with_dependents
+            )
         )
 
     def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> AsyncIterator[SettledPage]:

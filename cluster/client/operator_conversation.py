@@ -156,15 +156,18 @@ class OperatorConversation(Conversation):
         """Return one page of recently finished runs."""
         return self.ask(_name("History", chosen.tenant), timeout_s, filter=chosen, cursor=cursor, limit=limit)
 
-    def explain(self, key: int, utc_offset_s: int, timeout_s: float) -> Steps[ExplainView]:
+    def explain(
+        self, key: int, utc_offset_s: int, timeout_s: float, with_dependents: bool = False
+    ) -> Steps[ExplainView]:
         """Return a task's explanation, from the node that holds the task if that node responds."""
-        view: ExplainView = yield from self.ask("Explain", timeout_s, key=key, utc_offset_s=utc_offset_s)
+        fields = {"key": key, "utc_offset_s": utc_offset_s}
+        view: ExplainView = yield from self.ask("Explain", timeout_s, with_dependents=with_dependents, **fields)
         if view.ask:  # the API address of the node that holds the task and knows more
             call = CALLS["Explain"]
-            request = request_of(call, {"key": key, "utc_offset_s": utc_offset_s})
+            request = request_of(call, fields)
             with suppress(Unavailable, Refused):  # its advertised address may be unreachable from here
                 response = yield from self._report(view.ask, "Explain", request, DETAILS_S)
-                view = value_of(call, response)
+                view = replace(value_of(call, response), dependents=view.dependents)
         return view
 
     def output(self, key: int) -> Steps[OutputView | None]:

@@ -212,7 +212,7 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
         # An expired task is submitted too, so that the cluster records it as expired. It gets a tiny duration, because
         # 0 means no expiry.
         options["expires_s"] = max(left_ms, 0.001) / 1000
-    return NewTask(handler=row.handler, arguments=row.arguments, key=row.task_key or 0, **options)
+    return NewTask(handler=row.handler, arguments=row.arguments, key=row.task_key or 0, is_key_known=True, **options)
 
 
 def order_key_of(options: str) -> str:

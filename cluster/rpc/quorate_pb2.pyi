@@ -1318,12 +1318,14 @@ class HistoryResponse(_message.Message):
     def __init__(self, runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., cursor: _Optional[str] = ..., looked: _Optional[int] = ..., total: _Optional[int] = ..., back_to_ms: _Optional[int] = ..., left_out: _Optional[int] = ..., is_kept: _Optional[bool] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
-    __slots__ = ("key", "utc_offset_s")
+    __slots__ = ("key", "utc_offset_s", "with_dependents")
     KEY_FIELD_NUMBER: _ClassVar[int]
     UTC_OFFSET_S_FIELD_NUMBER: _ClassVar[int]
+    WITH_DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
     key: int
     utc_offset_s: int
-    def __init__(self, key: _Optional[int] = ..., utc_offset_s: _Optional[int] = ...) -> None: ...
+    with_dependents: bool
+    def __init__(self, key: _Optional[int] = ..., utc_offset_s: _Optional[int] = ..., with_dependents: _Optional[bool] = ...) -> None: ...
 
 class WhyView(_message.Message):
     __slots__ = ("code", "sentence")

@@ -58,6 +58,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             one.metadata = task.metadata
         if task.awaits_handler:
             one.awaits_handler = True
+        if task.is_key_known:
+            one.is_key_known = True
         if task.trace:
             one.trace = task.trace
         options = _options(task)
@@ -65,8 +67,6 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True):
                 if value != default:
                     setattr(one, name, value)
-            if task.unique and task.key:
-                one.is_key_known = True
             if task.debounce_key:
                 one.priority = DEBOUNCED_PREFIX + task.priority
             elif task.after:
@@ -90,7 +90,12 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     arguments = join_zones(message.arguments, message.zones)
     if options == _UNSET_VALUES and not (unsure or message.metadata or message.awaits_handler):
         return NewTask(
-            handler=message.handler, arguments=arguments, key=message.key, trace=message.trace, module=message.module
+            handler=message.handler,
+            arguments=arguments,
+            key=message.key,
+            trace=message.trace,
+            module=message.module,
+            is_key_known=message.is_key_known,
         )
     values = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
     if message.debounce_key:

@@ -237,7 +237,7 @@ class MemoryCluster(MemoryQueues):
         cursor = search.cursor if has_more else ""
         return HistoryPage(runs=tuple(search.found), cursor=cursor, looked=1, total=1, back_to_ms=search.back_to_ms)
 
-    def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
+    def explain(self, key: int, *, utc_offset_s: int, with_dependents: bool, timeout_s: float) -> ExplainView:
         """Return a task's state, the reasons for it, and its past runs."""
         status = self.tasks.status(key)
         runs = self.history(
@@ -256,8 +256,9 @@ class MemoryCluster(MemoryQueues):
             facts = replace(
                 facts, dependencies=dependencies_view(envelope, self._ledger, lambda keys: self.count(keys)[0])
             )
-        if status.state not in (TaskState.DONE, TaskState.CANCELLED, TaskState.EXPIRED):
-            facts = replace(facts, dependents=dependents_view(key, self._dependents(), self._ledger, is_complete=True))
+        if with_dependents and status.state not in (TaskState.DONE, TaskState.CANCELLED, TaskState.EXPIRED):
+            waiting = job_graph.waiting_by_dependency([key], self._dependents(), self._ledger).get(key, ())
+            facts = replace(facts, dependents=dependents_view(waiting, is_complete=True))
         view = explain_view(replace(facts, description=self._description(status)), utc_offset_s)
         if status.state is TaskState.WAITING and self.tasks.paused_until_ms(key):
             return replace(view, whys=(LIMIT_PAUSED,))

@@ -21,7 +21,7 @@ from functools import partial
 
 from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
 from quorate.cluster.node.dependencies.dead_hooks import hook_envelope
-from quorate.cluster.node.dependencies.links import Link, duplicate_link
+from quorate.cluster.node.dependencies.links import Link, answer_for_used_up_key, duplicate_link
 from quorate.cluster.node.dependencies.verdict import Cancel, Fail, Replace, Start, Wait, WaitForRetry, judge, rewritten
 from quorate.cluster.node.lifecycle.events import (
     CancelsChanged,
@@ -163,6 +163,8 @@ class MemoryTasks:
         now_ms, options = self._now_ms(), self.refusal_or_options(task)
         if isinstance(options, Submitted):
             return options
+        if task.is_key_known and (answer := answer_for_used_up_key(task, self._ledger)):
+            return answer
         key = task.key or self._ledger.reserve(1).start
         try:
             due_ms, expires_ms = times_of(task, now_ms)

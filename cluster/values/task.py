@@ -68,7 +68,7 @@ class NewTask:
         metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192. Nodes of version 0.2.0 drop them.
         awaits_handler: Accept the task even if no node has its handler. It then waits for that handler.
         is_key_known: Other tasks may have `key` in their `after`, so it must lead to the original if this task is a
-            duplicate. A client sets this for every task that it is given with a key.
+            duplicate. The option `key` and the outbox set this.
     """
 
     handler: str

@@ -65,7 +65,7 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
         raise Refused(f"no task has the idempotency key {unique[:100]!r}, or its deduplication window has ended")
     zone = params.get("zone_s", "")  # the browser's UTC offset in seconds
     zone_s = int(zone) if zone.removeprefix("-").isdecimal() and len(zone) < 7 else None
-    view, status = await client.explain(key, zone_s=zone_s), await client.status(key)
+    view, status = await client.explain(key, zone_s=zone_s, with_dependents=True), await client.status(key)
     details: Json = {
         "key": str(key),
         "unique": unique,

@@ -171,7 +171,7 @@ def _any_binding(key: int, ledger: Any) -> int:
 def _links_only_if_succeeded(found: Any, **reads: Any) -> Any:
     result = _judge(found, **reads)
     if isinstance(result, verdict.Replace) and found.run_if != "succeeded":
-        with patch.object(verdict, "replacements", lambda *_: {}):
+        with patch.object(verdict, "replacements", lambda *_: ()):
             return _judge(found._replace(retryable=b""), **reads)
     return result
 

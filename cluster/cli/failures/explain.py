@@ -20,7 +20,7 @@ STATE_VERBS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "bec
 @with_client
 def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -> None:
     """Explain why a task has not run yet or ran twice, and show its job, arguments, history and last traceback."""
-    view = client.explain(key)
+    view = client.explain(key, with_dependents=True)
     if json_output:
         print_json(as_json(view))
         return

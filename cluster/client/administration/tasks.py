@@ -155,17 +155,22 @@ class TaskMethods(BlockingCalls):
             lambda at: self._conversation.history(chosen or TaskFilter(), at, limit, self._timeout_s), cursor
         )
 
-    def explain(self, key: int, *, zone_s: int | None = None) -> ExplainView:
+    def explain(self, key: int, *, zone_s: int | None = None, with_dependents: bool = False) -> ExplainView:
         """Explain a task's state, such as why it has not run yet or why it ran twice.
 
         Args:
             key: The task's key.
             zone_s: The UTC offset, in seconds, for times in the explanation. The default is this machine's.
+            with_dependents: Also search the backlog, for up to two seconds, for the tasks that wait for this one.
 
         Returns:
             An `ExplainView` with the reasons and the task's runs in the history.
         """
-        return self._run(self._conversation.explain(key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s))
+        return self._run(
+            self._conversation.explain(
+                key, utc_offset_s() if zone_s is None else zone_s, self._timeout_s, with_dependents
+            )
+        )
 
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False, newest: int = 0) -> Iterator[DeadPage]:
         """List the tasks in the dead-letter queue that have not been retried or discarded.

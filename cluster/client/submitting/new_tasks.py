@@ -199,7 +199,16 @@ def call_task(
         raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
     encoded = _encode(handler, args, kwargs)
     at_ms = 0 if at is None else wall_ms(at)
-    task = NewTask(handler=handler, arguments=encoded, key=key, at_ms=at_ms, unsure=unsure, module=module, **fields)
+    task = NewTask(
+        handler=handler,
+        arguments=encoded,
+        key=key,
+        is_key_known=key > 0,
+        at_ms=at_ms,
+        unsure=unsure,
+        module=module,
+        **fields,
+    )
     if task.guarantee:
         parse_guarantee(task.guarantee)  # called only to validate it
     return task if unique_scope == "" else ScopedBatch().add(task, unique_scope, args, kwargs)

@@ -165,13 +165,14 @@ class OutcomeApi:
         """
         return self._components.history.page(chosen, cursor=cursor, limit=limit, timeout_s=timeout_s)
 
-    def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
+    def explain(self, key: int, *, utc_offset_s: int, timeout_s: float, with_dependents: bool = False) -> ExplainView:
         """Explain a task's state, including why it has not run yet or ran twice.
 
         Args:
             key: The task key.
             utc_offset_s: Time zone for the times in the explanation, in seconds east of UTC.
             timeout_s: Deadline in seconds.
+            with_dependents: Whether to search for the tasks that wait for it.
 
         Returns:
             The task's state, the reasons for it, and its past runs.
@@ -180,4 +181,6 @@ class OutcomeApi:
             Refused: The key or the UTC offset is out of range.
             Unavailable: Kafka did not respond in time.
         """
-        return self._components.explanations.explain(key, utc_offset_s=utc_offset_s, timeout_s=timeout_s)
+        return self._components.explanations.explain(
+            key, utc_offset_s=utc_offset_s, with_dependents=with_dependents, timeout_s=timeout_s
+        )

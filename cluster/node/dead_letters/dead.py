@@ -138,7 +138,8 @@ class DeadTasks:
         views = [one.already_settled() for one in scan.found if one.view.settled]
         unsettled = [one for one in scan.found if not one.view.settled]
         if Verb(verb) is Verb.RETRY:
-            views += self._retry(unsettled, bulk, who, deadline)
+            named = dead_filter.keys if dead_filter == DeadFilter(keys=dead_filter.keys) else ()
+            views += self._retry(unsettled, named, bulk, who, deadline)
         else:
             settled = [(one, 0) for one in unsettled]  # a discarded task has no new key
             views += self._store_settlements(Verb.DISCARD, settled, who, deadline)
@@ -265,13 +266,19 @@ class DeadTasks:
                 total=topic.total,
             )
 
-    def _retry(self, found: Sequence[FoundDead], bulk: BulkSettlement, who: str, deadline: float) -> list[SettledView]:
-        """Store a new task for each dead one, and then settle those whose new task was stored."""
+    def _retry(
+        self, found: Sequence[FoundDead], named: Sequence[int], bulk: BulkSettlement, who: str, deadline: float
+    ) -> list[SettledView]:
+        """Store a new task for each dead one, and then settle those whose new task was stored.
+
+        `named` has all keys that the command retries, if it lists them. Some may be on later pages.
+        """
         views: list[SettledView] = []
         retries: Retries = []
-        dead_letters, page = self._dead_letters(), {one.view.key for one in found}
+        dead_letters = self._dead_letters()
+        together = {*(one.view.key for one in found), *(key for key in named if key in dead_letters)}
         for one in in_order_of_death(found):
-            topic_and_record = HELD_BACK if bulk.is_held_back(one) else self._prepare_retry(one, dead_letters, page)
+            topic_and_record = HELD_BACK if bulk.is_held_back(one) else self._prepare_retry(one, dead_letters, together)
             if isinstance(topic_and_record, str):
                 bulk.hold_back_after(one)
                 views.append(one.settled_view(error=topic_and_record))

@@ -31,7 +31,7 @@ def current_keys(packed: bytes, ledger: Outcomes) -> BitMap64:
     keys = BitMap64()
     for run in runs:
         keys.add_range(run.start, run.stop)
-    new_keys = replacements(ledger.executed_in(KeySet(runs), UNSUCCESSFUL), ledger)
+    new_keys = dict(replacements(ledger.executed_in(KeySet(runs), UNSUCCESSFUL), ledger))
     return (keys - BitMap64(new_keys)) | BitMap64(new_keys.values()) if new_keys else keys
 
 
@@ -54,7 +54,8 @@ def all_dependents(keys: Sequence[int], dependents: Mapping[int, bytes], ledger:
 
     A task that has taken the place of one of `keys` is included, with its dependents.
     """
-    successors = replacements(ledger.executed_in(KeySet(runs_of(BitMap64(keys))), UNSUCCESSFUL), ledger).values()
+    failed = ledger.executed_in(KeySet(runs_of(BitMap64(keys))), UNSUCCESSFUL)
+    successors = [last for _, last in replacements(failed, ledger)]
     waiting = waiting_by_dependency([*keys, *successors, *dependents], dependents, ledger)
     reached = {*(key for some in waiting.values() for key in some), *successors}
     return [key for key in _depth_first([*keys, *successors], waiting) if key in reached and not ledger.outcome(key)]

@@ -12,11 +12,12 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple, Protocol
 
 from quorate.cluster.values.formats.dead_record import Settlement, Verb
+from quorate.cluster.values.task import NewTask, Submitted
 from quorate.consensus import KeySet, Outcome
 from quorate.consensus.ledger.bindings import Binding
 
 RETRY_LINK_MS = 30 * 86_400_000
-DUPLICATE_LINK_MIN_MS = 86_400_000  # the link lasts for the deduplication window, if that is longer
+DUPLICATE_LINK_MIN_MS = 3_600_000  # the link lasts for the deduplication window, if that is longer
 DEAD = (Outcome.DEAD, Outcome.ABANDONED)
 UNSUCCESSFUL = (*DEAD, Outcome.CANCELLED, Outcome.EXPIRED)
 
@@ -65,25 +66,35 @@ def recorded_link(dead_key: int, settlement: Settlement) -> Link | None:
 def linked_key(key: int, ledger: Outcomes) -> int:
     """Return the key of the task that directly takes the place of `key`, or 0."""
     binding = ledger.binding(link_value(key))
-    return binding.key if binding is not None and binding.confirmed else 0
+    # Version 0.5 did not wait for the confirmation, but a task that has finished was certainly stored.
+    return binding.key if binding is not None and (binding.confirmed or ledger.outcome(binding.key)) else 0
 
 
-def lineage(key: int, ledger: Outcomes) -> Iterator[int]:
-    """Yield the key, and then each key that takes the place of the one before it."""
-    seen = set[int]()
-    while key and key not in seen:
-        yield key
-        seen.add(key)
-        key = linked_key(key, ledger) if ledger.outcome(key) in UNSUCCESSFUL else 0
+def original_of(key: int, ledger: Outcomes) -> int:
+    """Return the task that `key` leads to if it is the unused key of a duplicate, otherwise 0."""
+    return linked_key(key, ledger) if ledger.outcome(key) is Outcome.CANCELLED else 0
 
 
-def replacements(keys: Iterable[int], ledger: Outcomes) -> dict[int, int]:
-    """Return the end of the lineage for each of these unsuccessful keys that has a link."""
-    found: dict[int, int] = {}
+def answer_for_used_up_key(task: NewTask, ledger: Outcomes) -> Submitted | None:
+    """Answer a submit under the cancelled key of a duplicate, which could never run. Return None for any other key."""
+    if not (original := original_of(task.key, ledger)):
+        return None
+    if task.unique:  # the duplicate is being submitted again
+        return Submitted(key=original, was_bound=True)
+    error = f"key {task.key} was already submitted, as a duplicate of task {original}: reserve another key"
+    return Submitted(key=task.key, error=error, code="invalid")
+
+
+def replacements(keys: Iterable[int], ledger: Outcomes) -> Iterator[tuple[int, int]]:
+    """Yield each of these unsuccessful keys that has a link, with the key at the end of its links."""
     for key in keys:
-        if linked_key(key, ledger):
-            *earlier, last = lineage(key, ledger)
-            # Only a caller that reuses keys can make a cycle of links, which leads nowhere.
-            if earlier and linked_key(last, ledger) not in (*earlier, last):
-                found[key] = last
-    return found
+        last, seen = key, {key}
+        while (following := linked_key(last, ledger)) and following not in seen:
+            last = following
+            seen.add(last)
+            if ledger.outcome(last) not in UNSUCCESSFUL:
+                following = 0
+                break
+        # Only a caller that reuses keys can make a cycle of links, which leads nowhere.
+        if last != key and not following:
+            yield key, last

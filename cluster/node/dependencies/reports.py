@@ -2,17 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from itertools import islice
 from typing import NamedTuple
 
-from quorate.cluster.node.dependencies.job_graph import (
-    current_keys,
-    dead_among,
-    packed_dependencies,
-    runs_of,
-    waiting_by_dependency,
-)
+from quorate.cluster.node.dependencies.job_graph import current_keys, dead_among, packed_dependencies, runs_of
 from quorate.cluster.node.dependencies.links import Outcomes
 from quorate.cluster.node.dependencies.verdict import Replace, Wait, WaitForRetry, judge
 from quorate.cluster.values.dependencies import dependencies_of
@@ -58,12 +52,8 @@ def dependencies_view(
     return DependenciesView(counts=count(runs_of(keys)), dead=tuple(dead_among(keys, ledger)[:LISTED_MAX]))
 
 
-def dependents_view(
-    key: int, dependents: Mapping[int, bytes], ledger: Outcomes, *, is_complete: bool
-) -> DependentsView:
-    """Return the tasks that directly wait for `key`. `dependents` has the packed dependencies of all that were found."""
-    waiting = sorted(waiting_by_dependency([key], dependents, ledger).get(key, ()))
-    return DependentsView(keys=tuple(waiting[:LISTED_MAX]), count=len(waiting), is_complete=is_complete)
+def dependents_view(keys: Collection[int], *, is_complete: bool) -> DependentsView:
+    return DependentsView(keys=tuple(sorted(keys)[:LISTED_MAX]), count=len(keys), is_complete=is_complete)
 
 
 def awaited_sentence(awaited: Awaited) -> str:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from itertools import islice
 from typing import NamedTuple
 from zlib import crc32
 
@@ -19,6 +20,7 @@ from quorate.executor.internal_api import key_runs, pack_keys, unpack_keys
 
 # Links expire, so they are written into a waiting task's record early. With more failures, that waits for the last look.
 EARLY_LINKS_MAX = 1000
+LINKS_MAX = 20_000  # per verdict, which bounds the time that it takes
 ENDINGS = {
     Outcome.DEAD: "failed permanently",
     Outcome.ABANDONED: "was abandoned",
@@ -71,20 +73,22 @@ def judge(dependencies: Dependencies, ledger: Outcomes, lost: Mapping[int, str])
         return Fail(f"the task's list of dependencies is damaged: {error}")
     unfinished, is_hook = keys - ledger.executed_in(keys), dependencies.run_if == IF_DEAD
     failed = ledger.executed_in(keys, DEAD if is_hook else UNSUCCESSFUL)
+    if dependencies.run_if == RunIf.SUCCEEDED and not unfinished:
+        key = next((key for key in failed if key not in retryable or key in lost), 0)
+        if key and not dict(replacements([key], ledger)):
+            return Fail(_failure(key, ledger.outcome(key) or Outcome.DEAD, len(failed)))
     follows_links = not is_hook and (not unfinished or len(failed) <= EARLY_LINKS_MAX)
-    if follows_links and (new_keys := replacements(failed, ledger)):
+    if follows_links and (new_keys := dict(islice(replacements(failed, ledger), LINKS_MAX))):
         return Replace(_replaced(dependencies, new_keys))
     if unfinished:
         # Watching an arbitrary key takes about ln(n) looks, in whatever order the n tasks finish.
         count = len(unfinished)
         key = unfinished[crc32(count.to_bytes(8), unfinished[0] & 0xFFFFFFFF) % count]
         return Fail(f"the task was not run, because task {key} {lost[key]}") if key in lost else Wait(key, unfinished)
-    if dependencies.run_if == RunIf.SUCCEEDED:
-        for key in failed:
-            if key not in retryable or key in lost:
-                return Fail(_failure(key, ledger.outcome(key) or Outcome.DEAD, len(failed)))
     if awaited := tuple(key for key in retryable if key in failed and key not in lost):
         return WaitForRetry(awaited)
+    if dependencies.run_if == RunIf.SUCCEEDED and failed:  # a link has expired during this call
+        return judge(dependencies, ledger, lost)
     return Start() if failed or dependencies.run_if in (RunIf.SUCCEEDED, RunIf.FINISHED) else Cancel()
 
 
@@ -108,7 +112,7 @@ def awaiting_retries(envelope: Envelope, ledger: Outcomes, dead_letters: Keys, r
     except ValueError:
         return envelope
     # The links are applied now, because the replica of the node that judges the task may not have them yet.
-    new_keys = replacements(failed, ledger)
+    new_keys = dict(replacements(failed, ledger))
     expected = dead_letters if dependencies.run_if == RunIf.SUCCEEDED else retried_with_it
     latest = sorted({new_keys.get(key, key) for key in failed})
     retryable = pack_keys(key for key in latest if key in expected and ledger.outcome(key) in DEAD)

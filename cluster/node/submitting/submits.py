@@ -21,17 +21,12 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.dependencies.links import duplicate_link
+from quorate.cluster.node.dependencies.links import answer_for_used_up_key
 from quorate.cluster.node.submitting.aliases import AliasRow
-from quorate.cluster.node.submitting.confirmed_store import (
-    ToStore,
-    assign_aliases,
-    bind_and_store,
-    store_links,
-    why_ledger_failed,
-)
+from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_aliases, bind_and_store
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
+from quorate.cluster.node.submitting.duplicates import link_duplicates
 from quorate.cluster.node.submitting.key_blocks import OWNERSHIP_UNCONFIRMED, KeyBlocks
 from quorate.cluster.node.submitting.routes import Route, Routes
 from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_key
@@ -135,8 +130,8 @@ class Submits:
         debounced: dict[int, Debounced] = {}
         failed_orders: set[str] = set()  # after a refusal, later tasks with the same order key are refused too
         for index, (task, route) in enumerate(zip(tasks, routes, strict=True)):
-            if answers[index] is not None:
-                failed_orders.add(task.order_key)
+            if (answer := answers[index]) is not None:
+                failed_orders.add(task.order_key if answer.error else "")
                 continue
             assert isinstance(route, Route), "else it was refused"
             key = task.key or next(new_keys)
@@ -160,15 +155,14 @@ class Submits:
                 continue
             records.append((topic, key, value))
             indexes.append(index)
+        if any(tasks[index].is_key_known for index in ledger_tasks) and any(task.after for task in tasks):
+            self._store_originals(tasks, ledger_tasks, answers, deadline)
         if records:
             topics, keys, values = zip(*records, strict=True)
             for index, stored in zip(indexes, self._store(topics, keys, values, deadline), strict=True):
                 answers[index] = stored
         if ledger_tasks:
-            self._store_via_ledger(ledger_tasks, answers, max(0.1, deadline - time.monotonic()))
-            self._link_duplicates(
-                {at: one for at, one in ledger_tasks.items() if tasks[at].is_key_known}, answers, deadline
-            )
+            self._store_via_ledger(tasks, ledger_tasks, answers, deadline)
         if debounced:
             for index, stored in zip(debounced, self._store_debounced([*debounced.values()], deadline), strict=True):
                 answers[index] = stored
@@ -267,9 +261,10 @@ class Submits:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
     def _store_via_ledger(
-        self, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
+        self, tasks: Sequence[NewTask], records: Mapping[int, ToStore], answers: list[Submitted | None], deadline: float
     ) -> None:
         """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
+        timeout_s = max(0.1, deadline - time.monotonic())
         stored = bind_and_store(
             self._ledger, self._durable_producer, list(records.values()), timeout_s=timeout_s, joins_writes=True
         )
@@ -284,6 +279,10 @@ class Submits:
                 )
             else:
                 answers[index] = Submitted(key=result.key, was_bound=result.was_bound)
+        known = {index: request for index, request in records.items() if tasks[index].is_key_known and request.value}
+        # A node before 0.6 would take a cancelled key for a finished dependency, and might start its dependents.
+        if known and not self._older_than("0.6"):
+            link_duplicates(self._ledger, known, answers, max(0.1, deadline - time.monotonic()))
         unique_results = [
             result
             for request, result in zip(records.values(), stored, strict=True)
@@ -294,29 +293,12 @@ class Submits:
             self.counters["unique_met"] += sum(result.was_bound for result in unique_results)
             self.counters["unique_stored_again"] += sum(result.was_stored_again for result in unique_results)
 
-    def _link_duplicates(
-        self, records: Mapping[int, ToStore], answers: list[Submitted | None], deadline: float
+    def _store_originals(
+        self, tasks: Sequence[NewTask], records: dict[int, ToStore], answers: list[Submitted | None], deadline: float
     ) -> None:
-        """Link the unused key of each duplicate to its original, and then end it, which wakes its dependents."""
-        now_ms, timeout_s = int(time.time() * 1000), max(0.1, deadline - time.monotonic())
-        links = {
-            index: duplicate_link(task.key, answer.key, task.until_ms, now_ms)
-            for index, task in records.items()
-            if (answer := answers[index]) and answer.was_bound and self._ledger.outcome(task.key) is None
-        }
-        if not links:
-            return
-        try:
-            store_links(self._ledger, list(links.values()), timeout_s)
-            self._ledger.cancel([records[index].key for index in links], timeout_s=timeout_s)
-        except (ConsensusError, TimeoutError) as error:
-            why = why_ledger_failed(self._ledger, error)
-            for index in links:
-                key = records[index].key
-                message = (
-                    f"task {key} is a duplicate, but that was not recorded ({why}): submit it again under the same key"
-                )
-                answers[index] = Submitted(key=key, error=message, code="unavailable")
+        """Store and remove those `records` that have no dependencies, so that a dependent finds their links."""
+        originals = {index: records.pop(index) for index in list(records) if not tasks[index].after}
+        self._store_via_ledger(tasks, originals, answers, deadline)
 
     def _store_debounced(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         if self._debounced is None:
@@ -328,7 +310,9 @@ class Submits:
         return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
 
     def _refuse_task(self, task: NewTask, route: Route | Submitted, is_behind: bool) -> Submitted | None:
-        """Return why this task is refused, because of its route, its options or its key, or None."""
+        """Return why this task is not stored, because of its route, its options or its key, or None."""
+        if task.is_key_known and (answer := answer_for_used_up_key(task, self._ledger)):
+            return answer
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
         return self._known.refuse_task(task, time.time() * 1000, self._ledger.high_water(), is_behind=is_behind)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from quorate.cluster.node.dependencies.links import Outcomes, linked_key
+from quorate.cluster.node.dependencies.links import Outcomes, original_of
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState, Outcome
 
@@ -17,7 +17,7 @@ STATES = {Outcome.DONE: TaskState.DONE, Outcome.CANCELLED: TaskState.CANCELLED, 
 
 def ended_status(key: int, state: TaskState, ledger: Outcomes) -> TaskStatus:
     """Return the status of a cancelled or expired task. The unused key of a duplicate is one of the cancelled."""
-    original = linked_key(key, ledger) if state is TaskState.CANCELLED else 0
+    original = original_of(key, ledger)
     error = f"key {key} was not used, because its task is a duplicate of task {original}" if original else None
     return TaskStatus(key=key, state=state, error=error)
 

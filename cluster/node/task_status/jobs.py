@@ -7,10 +7,10 @@ reads all unfinished records, including the delayed ones.
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 
 from quorate.cluster.clocks import seconds_left
 from quorate.cluster.kafka.access.clients import reading
@@ -29,6 +29,7 @@ from quorate.consensus import ConsensusError, KeyService
 
 KAFKA_TIMEOUT_S = 8.0
 BARRIER_S = 2.0
+LISTS_CACHED = 64  # the tasks of one `submit_many` have the same dependencies
 DEAD_RECORDS_MAX = 200  # read together; each can have a megabyte
 
 
@@ -43,17 +44,18 @@ class Jobs:
     def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """See `job_graph.all_dependents`. Raises `Unavailable` unless the search is complete."""
         found: dict[int, bytes] = {}
-        self._read_dependents(found, time.monotonic() + timeout_s)
+        self._read_dependents(found, time.monotonic() + timeout_s, bool)
         self._catch_up()
         return job_graph.all_dependents(keys, self._unfinished(found), self.ledger)
 
     def direct_dependents(self, key: int, *, timeout_s: float) -> DependentsView:
         """Return the tasks that wait for `key`, as far as they were found in time."""
         found, is_complete = dict[int, bytes](), False
+        has_key = lru_cache(LISTS_CACHED)(lambda packed: key in job_graph.current_keys(packed, self.ledger))
         with suppress(Unavailable):
-            self._read_dependents(found, time.monotonic() + timeout_s)
+            self._read_dependents(found, time.monotonic() + timeout_s, has_key)
             is_complete = True
-        return dependents_view(key, self._unfinished(found), self.ledger, is_complete=is_complete)
+        return dependents_view(self._unfinished(found), is_complete=is_complete)
 
     def dead_dependencies(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """See `job_graph.dead_dependencies`. Raises `Unavailable`."""
@@ -77,8 +79,8 @@ class Jobs:
         executed = self.ledger.executed(list(found))
         return {key: packed for (key, packed), is_over in zip(found.items(), executed, strict=True) if not is_over}
 
-    def _read_dependents(self, found: dict[int, bytes], deadline: float) -> None:
-        """Add the packed dependencies of each task's latest attempt to `found`. Raises `Unavailable`."""
+    def _read_dependents(self, found: dict[int, bytes], deadline: float, is_wanted: Callable[[bytes], bool]) -> None:
+        """Add the packed dependencies of each task's latest attempt to `found`, if wanted. Raises `Unavailable`."""
         kafka, timeout_s = self.settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
         attempts: dict[int, int] = {}
         with (
@@ -89,6 +91,8 @@ class Jobs:
                 for key, envelope in dependents_in(topic, messages):
                     if envelope.after >= attempts.get(key, 0):
                         attempts[key], found[key] = envelope.after, job_graph.packed_dependencies(envelope)
+                        if not is_wanted(found[key]):
+                            del found[key]
                 if time.monotonic() >= deadline and records.records_read < records.total:
                     raise Unavailable(
                         f"the search for dependents read only {records.records_read:,} of {records.total:,} records in "

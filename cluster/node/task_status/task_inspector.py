@@ -14,7 +14,7 @@ returns the facts with more fields filled in.
 2. Find its envelope. If the task is not dispatched to this node, search Kafka.
 3. Read the task's earlier runs from the history.
 4. Ask the nodes why they do not start it, and add the pauses and purges that apply to it.
-5. Count its dependencies by state, and search for its dependents.
+5. Count its dependencies by state, and search for its dependents if the caller asks for them.
 
 `node/task_status/reason_sentences.py` then turns the facts into sentences.
 """
@@ -47,7 +47,7 @@ from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, t
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import deciding
 from quorate.cluster.values.refusals import tenant_digest
-from quorate.cluster.values.task import TaskDescription, TaskState, TaskStatus
+from quorate.cluster.values.task import TaskCounts, TaskDescription, TaskState, TaskStatus
 from quorate.cluster.values.views import ExplainView, RunView, TaskFilter
 from quorate.executor import Lane
 
@@ -90,7 +90,7 @@ class TaskInspector:
     jobs: Jobs
     deletions: Callable[[int], Sequence[Deletion]]
 
-    def explain(self, key: int, *, utc_offset_s: int, timeout_s: float) -> ExplainView:
+    def explain(self, key: int, *, utc_offset_s: int, with_dependents: bool, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
         if not 0 < key < 2**63:
             raise Refused(f"{key} is not a valid task key")
@@ -111,7 +111,11 @@ class TaskInspector:
         if runs and facts.description is None:
             facts = replace(facts, description=describe_finished(runs[-1]))
         facts = self._with_rules(replace(facts, runs=runs, deletions=self.deletions(key)))
-        facts = self._with_job(facts, envelope, deadline)
+        if envelope is not None:
+            facts = replace(facts, dependencies=dependencies_view(envelope, self.context.ledger, self._count))
+        if with_dependents and status.state not in IN_HISTORY:
+            search_s = min(DEPENDENTS_S, seconds_left(deadline) / 2)
+            facts = replace(facts, dependents=self.jobs.direct_dependents(key, timeout_s=search_s))
         runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self.context.settings.name)
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(
@@ -239,17 +243,8 @@ class TaskInspector:
             ]
         return replace(facts, awaited=awaited._replace(statuses=statuses, unsubmitted=unsubmitted), reasons=())
 
-    def _with_job(self, facts: TaskFacts, envelope: Envelope | None, deadline: float) -> TaskFacts:
-        """Add the states of the task's dependencies, and its dependents if it may still run or be retried."""
-        if envelope is not None:
-            view = dependencies_view(
-                envelope, self.context.ledger, lambda keys: self.tasks.count(keys, only_finished=False)[0]
-            )
-            facts = replace(facts, dependencies=view)
-        if facts.status.state in IN_HISTORY:
-            return facts
-        timeout_s = min(DEPENDENTS_S, seconds_left(deadline) / 2)
-        return replace(facts, dependents=self.jobs.direct_dependents(facts.status.key, timeout_s=timeout_s))
+    def _count(self, keys: Sequence[range]) -> TaskCounts:
+        return self.tasks.count(keys, only_finished=False)[0]
 
     def _with_rules(self, facts: TaskFacts) -> TaskFacts:
         """Add the pauses and purges that apply to the task, and the longest-running task in its lane on this node."""

@@ -148,7 +148,7 @@ class ExplainView:
         arguments: The encoded arguments of an unfinished task, or `None` if its record was not found.
         description: Its tenant and options, or `None` if they were not found.
         dependencies: The tasks that it runs after, or `None` if it has none or its record was not found.
-        dependents: The tasks that wait for it, or `None` unless it is unfinished or dead.
+        dependents: The tasks that wait for it, if they were requested and it is unfinished or dead, otherwise `None`.
     """
 
     key: int

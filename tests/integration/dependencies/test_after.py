@@ -206,6 +206,18 @@ def test_the_unused_key_of_a_duplicate_leads_to_its_original(client: Client, tmp
         client.result(keys[0], WITHIN_S)
 
 
+def test_the_key_of_a_duplicate_is_used_up(client: Client) -> None:
+    original, [key] = client.submit(after_part, 1, unique="used up"), client.reserve(1)
+    duplicate = client.options(key=key, unique="used up")
+    assert duplicate.submit(after_part, 1).key == original.key
+    original.wait(WITHIN_S)
+    client.free_unique("used up")
+    assert duplicate.submit(after_part, 1).key == original.key
+    assert client.submit(after_part, 2, unique="used up").result(WITHIN_S) == 2
+    with pytest.raises(Refused, match=f"as a duplicate of task {original.key}: reserve another key"):
+        client.options(key=key).submit(after_part, 3)
+
+
 def test_cancelling_with_dependents_cancels_the_whole_job_and_nothing_else(client: Client, tmp_path: Path) -> None:
     folder, [never] = str(tmp_path), client.reserve(1)
     chain = [client.options(after=never).submit(after_order, folder, 0)]
@@ -215,7 +227,9 @@ def test_cancelling_with_dependents_cancels_the_whole_job_and_nothing_else(clien
         )
     other = client.options(after=never).submit(after_keys)
     chain.append(client.options(after=[chain[3], other], run_if="failed").submit(after_keys))
-    assert client.explain(chain[3].key).dependents == DependentsView(keys=(chain[4].key, chain[-1].key), count=2)
+    assert client.explain(chain[3].key, with_dependents=True).dependents == DependentsView(
+        keys=(chain[4].key, chain[-1].key), count=2
+    )
     answers = client.cancel([chain[0].key], dependents=True)
     assert answers[0].key == chain[0].key
     assert sorted(one.key for one in answers if one) == [one.key for one in chain]

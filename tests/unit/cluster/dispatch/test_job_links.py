@@ -63,6 +63,12 @@ def test_the_last_retry_takes_the_place_of_a_dead_dependency(run_if):
     assert unpack_keys(found.dependencies.keys) == (2, 9, 9)
 
 
+def test_an_unconfirmed_retry_counts_once_it_has_finished():
+    link(ledger := ledger_with_dead(1), 1, 5, is_confirmed=False)
+    ledger.mark(5)
+    assert isinstance(verdict(task([1]), ledger), Replace)
+
+
 def test_a_hook_runs_although_its_dead_task_was_retried():
     link(ledger := ledger_with_dead(1), 1, 5)
     assert isinstance(verdict(task([1], IF_DEAD), ledger), Start)
