@@ -19,10 +19,11 @@ from quorate.cluster.node.dead_letters.dead_search import (
 from quorate.cluster.node.dependencies.links import retry_link
 from quorate.cluster.node.dependencies.losses import DISCARDED
 from quorate.cluster.node.dependencies.verdict import awaiting_retries
+from quorate.cluster.node.retries.retry_record import encode_copy
 from quorate.cluster.testing.memory_tasks import MemoryTasks
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
-from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, encode_key
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.task import Submitted
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
@@ -75,7 +76,7 @@ class MemoryDead:
             new_key = new_key or self._ledger.reserve(1).start
             tasks.link(retry_link(view.key, new_key, self._now_ms()))
             envelope = awaiting_retries(found.envelope, self._ledger, self._unsettled, page)
-            tasks.store(new_key, encode_envelope(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
+            tasks.store(new_key, encode_copy(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
             if found.alias:
                 tasks.aliases[found.alias] = new_key
         else:

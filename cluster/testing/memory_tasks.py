@@ -40,14 +40,7 @@ from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
 from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.ordering.bursts import BurstTable
 from quorate.cluster.node.permits.needs import needs_of
-from quorate.cluster.node.retries.retry_record import (
-    HEADROOM_BYTES,
-    RetryPlanner,
-    encode_copy,
-    last_error,
-    last_traceback,
-    setbacks_of,
-)
+from quorate.cluster.node.retries.retry_record import RetryPlanner, encode_copy, last_error, last_traceback, setbacks_of
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.task_status.claim_status import STATES, claimed_status, ended_status
 from quorate.cluster.node.task_status.counts import task_counts
@@ -56,14 +49,7 @@ from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed
-from quorate.cluster.values.formats.envelope import (
-    DOOMED,
-    decode_envelope,
-    encode_envelope,
-    encode_key,
-    tenant_id_of,
-    tenant_of,
-)
+from quorate.cluster.values.formats.envelope import DOOMED, decode_envelope, encode_key, tenant_id_of, tenant_of
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
@@ -240,12 +226,12 @@ class MemoryTasks:
                     heapq.heappush(self._due, (envelope.expires_ms, task.key))
             case Cancel():
                 self.cancel(task.key)
-            case Replace():
-                task.value = encode_envelope(rewritten(envelope, verdict), headroom_bytes=HEADROOM_BYTES)
-                self._judge(task)
-            case Fail():
-                task.value = encode_envelope(rewritten(envelope, verdict), headroom_bytes=HEADROOM_BYTES)
-                heapq.heappush(self._due, (task.due_ms, task.key))
+            case Replace() | Fail():
+                task.value, is_dependent = rewritten(envelope, verdict)
+                if is_dependent:
+                    self._judge(task)
+                else:
+                    heapq.heappush(self._due, (task.due_ms, task.key))
             case Start():
                 heapq.heappush(self._due, (task.due_ms, task.key))
 

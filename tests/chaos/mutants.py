@@ -161,14 +161,16 @@ MUTANTS: dict[str, Mutant] = {
         )
     ),
     "A dependent does not wait": Mutant(
-        (
-            Edit(
-                "cluster/node/dependencies/verdict.py", "if unfinished := keys - ledger.executed_in(keys):", "if False:"
-            ),
-        )
+        (Edit("cluster/node/dependencies/verdict.py", "    if unfinished:", "    if False:"),)
     ),
     "The dependent that on_dead names is not stored": Mutant(
-        (Edit("cluster/node/lifecycle/life_driver.py", "is not None and declared.on_dead:", "is None:"),)
+        (
+            Edit(
+                "cluster/node/lifecycle/life_driver.py",
+                "if hook := hook_envelope(declared,",
+                "if hook := hook_envelope(None,",
+            ),
+        )
     ),
     "A delay ends one second early": Mutant(
         (

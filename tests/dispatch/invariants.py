@@ -318,12 +318,11 @@ class Invariants:
                 raise Violation(
                     f"wrong outcome: key {key} of {submit.handler} is {outcome}, {self.effects[key]} effects"
                 )
-            may_be_checked = self.has_faults or self.failures[key] or submit.retry_of  # a check gives no result
-            is_checked = self.guarantee(key) is Guarantee.EXACTLY_ONCE and may_be_checked
+            is_resolved = key in self._world.operator.resolved
             if (
                 outcome is Outcome.DONE
                 and submit.has_result
-                and not is_checked
+                and not is_resolved
                 and key not in self._world.kafka.results
             ):
                 raise Violation(f"result lost: key {key}")

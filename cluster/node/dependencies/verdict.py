@@ -13,6 +13,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from quorate.cluster.node.dependencies.links import DEAD, UNSUCCESSFUL, Keys, Outcomes, replacements
+from quorate.cluster.node.retries.retry_record import COPY_BYTES_MAX, encode_copy
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies, RunIf, dependencies_of
 from quorate.cluster.values.formats.envelope import DEPENDENCIES, DOOMED, Envelope
 from quorate.consensus import KeySet, Outcome
@@ -21,6 +22,7 @@ from quorate.executor.internal_api import key_runs, pack_keys, unpack_keys
 # Links expire, so they are written into a waiting task's record early. With more failures, that waits for the last look.
 EARLY_LINKS_MAX = 1000
 LINKS_MAX = 20_000  # per verdict, which bounds the time that it takes
+TOO_LARGE = "the task was not run, because the keys of its retried dependencies do not fit into its record"
 ENDINGS = {
     Outcome.DEAD: "failed permanently",
     Outcome.ABANDONED: "was abandoned",
@@ -92,10 +94,17 @@ def judge(dependencies: Dependencies, ledger: Outcomes, lost: Mapping[int, str])
     return Start() if failed or dependencies.run_if in (RunIf.SUCCEEDED, RunIf.FINISHED) else Cancel()
 
 
-def rewritten(envelope: Envelope, verdict: Replace | Fail) -> Envelope:
-    """Return the task with its new dependencies, or with the error for which its node must dead-letter it."""
-    option = {DOOMED: verdict.reason} if isinstance(verdict, Fail) else {DEPENDENCIES: verdict.dependencies}
-    return replace(envelope, options={**envelope.options, **option})
+def rewritten(envelope: Envelope, verdict: Replace | Fail) -> tuple[bytes, bool]:
+    """Encode the task with its new dependencies, or with the error for which its node must dead-letter it.
+
+    Also return whether it is still a dependent. It is not if the new dependencies do not fit into its record.
+    """
+    if isinstance(verdict, Replace):
+        value = encode_copy(_with_option(envelope, DEPENDENCIES, verdict.dependencies))
+        if len(value) <= COPY_BYTES_MAX:
+            return value, True
+        verdict = Fail(f"{TOO_LARGE}: it would have {len(value):,} bytes, and the limit is {COPY_BYTES_MAX:,}")
+    return encode_copy(_with_option(envelope, DOOMED, verdict.reason)), False
 
 
 def awaiting_retries(envelope: Envelope, ledger: Outcomes, dead_letters: Keys, retried_with_it: Keys) -> Envelope:
@@ -116,7 +125,11 @@ def awaiting_retries(envelope: Envelope, ledger: Outcomes, dead_letters: Keys, r
     expected = dead_letters if dependencies.run_if == RunIf.SUCCEEDED else retried_with_it
     latest = sorted({new_keys.get(key, key) for key in failed})
     retryable = pack_keys(key for key in latest if key in expected and ledger.outcome(key) in DEAD)
-    return rewritten(envelope, Replace(_replaced(dependencies, new_keys)._replace(retryable=retryable)))
+    return _with_option(envelope, DEPENDENCIES, _replaced(dependencies, new_keys)._replace(retryable=retryable))
+
+
+def _with_option(envelope: Envelope, name: str, value: object) -> Envelope:
+    return replace(envelope, options={**envelope.options, name: value})
 
 
 def _replaced(dependencies: Dependencies, new_keys: Mapping[int, int]) -> Dependencies:

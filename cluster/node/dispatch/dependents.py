@@ -10,7 +10,7 @@ Nothing here outlives the process. A new owner of the partition reads the record
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, partial
 from itertools import islice
 from typing import TypeVar
@@ -36,10 +36,8 @@ from quorate.cluster.node.dispatch.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Vanished, Watch
 from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.node.dispatch.sweep import Sweep
-from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES
 from quorate.cluster.values.dependencies import Dependencies, dependencies_of
-from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_envelope, keys_or_zeros
+from quorate.cluster.values.formats.envelope import decode_envelope, keys_or_zeros
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched
 from quorate.cluster.values.log.records import RawRecords
@@ -226,16 +224,10 @@ class Dependents:
             self._rewrite(subqueue, records, verdict)
 
     def _rewrite(self, subqueue: Subqueue, records: RawRecords, verdict: Fail | Replace) -> None:
-        header = header_of(subqueue.origin.queue._replace(dependent=isinstance(verdict, Replace)))
-        try:
-            envelopes = [rewritten(decode_envelope(value), verdict) for value in records.values]
-            values: Sequence[bytes] = [
-                header + encode_envelope(one, headroom_bytes=HEADROOM_BYTES) for one in envelopes
-            ]
-        except RecordError as error:
-            self._delivery.discard(records, Outcome.DEAD, f"the task's dependencies cannot be updated: {error}")
-        else:
-            self._delivery.out.append(self._sweep.copy(subqueue.origin, records.offsets, records.keys, values))
+        copies = (rewritten(decode_envelope(value), verdict) for value in records.values)
+        queue = subqueue.origin.queue
+        values = [header_of(queue._replace(dependent=is_dependent)) + value for value, is_dependent in copies]
+        self._delivery.out.append(self._sweep.copy(subqueue.origin, records.offsets, records.keys, values))
 
     def _add(
         self, by_key: dict[_Awaited, list[_Entry]], key: _Awaited, subqueue: Subqueue, offset: int, body: bytes

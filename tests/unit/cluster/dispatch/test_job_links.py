@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -9,10 +11,25 @@ from hypothesis import strategies as st
 from quorate.cluster.node.dependencies.job_graph import all_dependents, dead_dependencies
 from quorate.cluster.node.dependencies.links import link_value
 from quorate.cluster.node.dependencies.losses import KEPT_S, Loss, LossSearch, Watched
-from quorate.cluster.node.dependencies.verdict import Fail, Replace, Start, WaitForRetry, awaiting_retries, judge
+from quorate.cluster.node.dependencies.verdict import (
+    Fail,
+    Replace,
+    Start,
+    WaitForRetry,
+    awaiting_retries,
+    judge,
+    rewritten,
+)
 from quorate.cluster.node.dispatch.instructions import Copy, Discard
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies, dependencies_of
-from quorate.cluster.values.formats.envelope import DEPENDENCIES, Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import (
+    DEPENDENCIES,
+    DOOMED,
+    Envelope,
+    decode_envelope,
+    encode_envelope,
+    encode_key,
+)
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import KeySet, Outcome
@@ -67,6 +84,13 @@ def test_an_unconfirmed_retry_counts_once_it_has_finished():
     link(ledger := ledger_with_dead(1), 1, 5, is_confirmed=False)
     ledger.mark(5)
     assert isinstance(verdict(task([1]), ledger), Replace)
+
+
+def test_a_task_whose_new_dependencies_do_not_fit_is_doomed_in_a_record_that_fits():
+    scattered = Replace(Dependencies(pack_keys(range(1, 200_000, 2))))
+    value, is_dependent = rewritten(replace(task([1]), arguments=bytes(899_000)), scattered)
+    assert (is_dependent, len(value) < 900_000) == (False, True)
+    assert "do not fit into its record" in decode_envelope(value).options[DOOMED]
 
 
 def test_a_hook_runs_although_its_dead_task_was_retried():
