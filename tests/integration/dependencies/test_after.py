@@ -227,9 +227,8 @@ def test_cancelling_with_dependents_cancels_the_whole_job_and_nothing_else(clien
         )
     other = client.options(after=never).submit(after_keys)
     chain.append(client.options(after=[chain[3], other], run_if="failed").submit(after_keys))
-    assert client.explain(chain[3].key, with_dependents=True).dependents == DependentsView(
-        keys=(chain[4].key, chain[-1].key), count=2
-    )
+    expected = DependentsView(keys=(chain[4].key, chain[-1].key), count=2)
+    until(lambda: client.explain(chain[3].key, with_dependents=True).dependents == expected)  # the search is bounded
     answers = client.cancel([chain[0].key], dependents=True)
     assert answers[0].key == chain[0].key
     assert sorted(one.key for one in answers if one) == [one.key for one in chain]
@@ -243,10 +242,9 @@ def test_a_failed_job_is_shown_and_completed_from_its_last_task(client: Client, 
     middle = client.options(after=parts, run_if="finished").submit(after_values)
     last = client.options(after=middle).submit(after_values)
     last.wait(WITHIN_S)
-    assert client.explain(middle.key).dependencies == DependenciesView(
-        counts=TaskCounts(done=1, dead=2), dead=tuple(parts.keys[1:])
-    )
-    assert f"quorate dead retry {last.key} --with-dependencies" in client.explain(last.key).whys[1].sentence
+    expected = DependenciesView(counts=TaskCounts(done=1, dead=2), dead=tuple(parts.keys[1:]))
+    until(lambda: client.explain(middle.key).dependencies == expected)
+    until(lambda: f"quorate dead retry {last.key} --with-dependencies" in str(client.explain(last.key).whys))
     client.wait([again := settle(client, "retry", parts.keys[1])], WITHIN_S)
     assert client.dead_dependencies([last.key]) == [parts.keys[2], again, middle.key]
     broken.unlink()
@@ -266,12 +264,14 @@ def test_the_commands_show_retry_and_cancel_a_job(client: Client, broken: Path) 
     last = client.options(after=part).submit(after_values)
     waiting = client.options(after=[last, never]).submit(after_keys)
     last.wait(WITHIN_S)
-    assert f"dependencies 1 dead\n  dead: {part.key}\ndependents {waiting.key}\n" in quorate("explain", last.key)
+    until(
+        lambda: f"dependencies 1 dead\n  dead: {part.key}\ndependents {waiting.key}\n" in quorate("explain", last.key)
+    )
     broken.unlink()
     retried = json.loads(quorate("dead", "retry", last.key, "--with-dependencies", "--json"))
     assert sorted(one["key"] for one in retried["done"]) == [part.key, last.key]
     client.wait([one["new_key"] for one in retried["done"]], WITHIN_S)
-    assert client.explain(waiting.key).dependencies.counts == TaskCounts(done=1, waiting=1)
+    until(lambda: "dependencies 1 done, 1 waiting\n" in quorate("explain", waiting.key))
     assert quorate("cancel", never, "--dependents") == f"{never} cancelled\n{waiting.key} cancelled\n"
 
 

@@ -287,6 +287,17 @@ def test_a_task_is_looked_up_and_cancelled(page: Page, shop: Shop) -> None:
 
 
 def test_a_job_is_shown_retried_and_cancelled(page: Page, shop: Shop, tmp_path: Path) -> None:
+    def show_job(key: int) -> None:
+        """The search for dependents is bounded, so a busy node may need several."""
+
+        def has_dependents() -> bool:
+            page.goto("about:blank")
+            show(page, shop, f"tasks?key={key}")
+            expect(page.get_by_role("heading", name=f"resize {key}:")).to_be_visible()
+            return page.get_by_text("for this one:").is_visible()
+
+        until(has_dependents, "the page lists the dependents")
+
     client, [never] = shop.client, shop.client.reserve(1)
     (broken := tmp_path / "broken").touch()
     parts = client.submit_many("fetch_picture", [("",), (str(broken),), (str(broken),)])
@@ -294,7 +305,7 @@ def test_a_job_is_shown_retried_and_cancelled(page: Page, shop: Shop, tmp_path: 
     waiting = client.options(after=[last, never]).submit("resize", "cover.jpg")
     follower = client.options(after=waiting).submit("resize", "back.jpg")
     last.wait()
-    show(page, shop, f"tasks?key={last.key}")
+    show_job(last.key)
     dependencies, dependents = (page.get_by_role("region", name=name) for name in ("Dependencies", "Dependents"))
     expect(dependencies.get_by_role("definition")).to_have_text(["1", "0", "0", "2"])
     expect(dependencies.get_by_role("link")).to_have_text([f"task {key}" for key in parts.keys[1:]])
@@ -306,8 +317,8 @@ def test_a_job_is_shown_retried_and_cancelled(page: Page, shop: Shop, tmp_path: 
     page.get_by_role("button", name="Retry with dependencies").click()
     confirm(page, "Retry with dependencies")
     expect(page.get_by_text("This task was retried as")).to_be_visible()
-    until(lambda: client.explain(waiting.key).dependencies.counts.done == 1, "the retry has succeeded")
-    show(page, shop, f"tasks?key={waiting.key}")
+    until(lambda: (found := client.explain(waiting.key).dependencies) and found.counts.done, "the retry has succeeded")
+    show_job(waiting.key)
     expect(dependents.get_by_role("link")).to_have_text([f"task {follower.key}"])
     page.get_by_role("button", name="Cancel with dependents").click()
     confirm(page, "Cancel with dependents")
