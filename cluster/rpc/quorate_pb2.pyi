@@ -1102,7 +1102,7 @@ class DelayedRequest(_message.Message):
     def __init__(self, handler: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class DelayedView(_message.Message):
-    __slots__ = ("key", "handler", "kind", "submitted_ms", "due_ms", "after", "error")
+    __slots__ = ("key", "handler", "kind", "submitted_ms", "due_ms", "after", "error", "has_dependencies")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -1110,6 +1110,7 @@ class DelayedView(_message.Message):
     DUE_MS_FIELD_NUMBER: _ClassVar[int]
     AFTER_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
+    HAS_DEPENDENCIES_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     kind: str
@@ -1117,7 +1118,8 @@ class DelayedView(_message.Message):
     due_ms: int
     after: int
     error: str
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., after: _Optional[int] = ..., error: _Optional[str] = ...) -> None: ...
+    has_dependencies: bool
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., after: _Optional[int] = ..., error: _Optional[str] = ..., has_dependencies: _Optional[bool] = ...) -> None: ...
 
 class DelayedResponse(_message.Message):
     __slots__ = ("tasks", "count", "looked", "total")

@@ -13,11 +13,12 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose, expiring_inputs
+from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose, expiring_inputs, late_dependents
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.reasons import Cause
 from quorate.cluster.values.views import MachineView, QueueView, UnfinishedView
 
+DELAYED_TASKS_MAX = 1000
 DEPENDENT_QUEUES_MAX = 20  # each costs a read from Kafka
 
 
@@ -41,6 +42,9 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
         queues = ()
     findings = diagnose(nodes, machines, datetime.now(UTC), queues)
     findings += expiring_inputs(list(_oldest_dependents(client, queues)), machines)
+    if not any(one.is_wrong for one in findings):  # otherwise the search might only wait for its timeout
+        with suppress(Unavailable):
+            findings += late_dependents(client.delayed(limit=DELAYED_TASKS_MAX).tasks, machines)
     print_findings(findings, machines, json_output=json_output)
 
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Generator, Sequence
 from typing import NamedTuple
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords, Record
+from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.queues.unfinished_pages import FirstTasks, Query, state_until_due
 from quorate.cluster.node.retries.retry_record import last_error
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -131,4 +132,5 @@ def _view(task: _DelayedTask) -> DelayedView:
         due_ms=record.due_ms,
         after=envelope.after,
         error=last_error(envelope),
+        has_dependencies=bool(packed_dependencies(envelope)),
     )

@@ -19,6 +19,7 @@ class DelayedView:
         due_ms: When it is due, in milliseconds since the Unix epoch.
         after: The number of its last failed attempt, or 0.
         error: The error of that attempt, or empty.
+        has_dependencies: Whether it runs after other tasks.
     """
 
     key: int
@@ -28,6 +29,7 @@ class DelayedView:
     due_ms: int
     after: int
     error: str
+    has_dependencies: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

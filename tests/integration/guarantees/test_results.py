@@ -275,7 +275,12 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str,
 def test_doctor_warns_of_a_dependent_that_waits_longer_than_results_are_kept(tmp_path: Path, kafka: str) -> None:
     with started(tmp_path, kafka, result_ttl_s=2.0) as harness:
         key = harness.client.options(after=harness.client.reserve(1)).submit("nothing").key
-        warning = f"handler nothing: tasks wait for their dependencies, task {key} for"
-        until(
-            lambda: warning in CliRunner().invoke(app, ["doctor", "--api", harness.apis[0]]).output, within_s=WITHIN_S
-        )
+        delayed = harness.client.options(after=key, delay_s=3600).submit("doubled", 1).key
+        harness.client.options(delay_s=7200).submit("doubled", 2)
+        warnings = f"tasks wait for their dependencies, task {key} for", f"task {delayed} has dependencies and is due"
+
+        def has_warned() -> bool:
+            output = CliRunner().invoke(app, ["doctor", "--api", harness.apis[0]]).output
+            return all(warning in output for warning in warnings)
+
+        until(has_warned, within_s=WITHIN_S)
