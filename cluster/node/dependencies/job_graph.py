@@ -57,8 +57,9 @@ def all_dependents(keys: Sequence[int], dependents: Mapping[int, bytes], ledger:
     failed = ledger.executed_in(KeySet(runs_of(BitMap64(keys))), UNSUCCESSFUL)
     successors = [last for _, last in replacements(failed, ledger)]
     waiting = waiting_by_dependency([*keys, *successors, *dependents], dependents, ledger)
-    reached = {*(key for some in waiting.values() for key in some), *successors}
-    return [key for key in _depth_first([*keys, *successors], waiting) if key in reached and not ledger.outcome(key)]
+    visited = list(_depth_first([*keys, *successors], waiting))
+    reached = {*(key for dependency in visited for key in waiting.get(dependency, ())), *successors}
+    return [key for key in visited if key in reached and not ledger.outcome(key)]
 
 
 def dead_dependencies(

@@ -224,6 +224,10 @@ def test_a_job_is_found_from_the_key_of_a_task_that_was_retried():
     assert sorted(all_dependents([1], {2: pack_keys([1]), 3: pack_keys([5])}, ledger)) == [2, 3, 5]
 
 
+def test_a_task_is_not_its_own_dependent_because_it_waits_for_another():
+    assert all_dependents([3], {2: pack_keys([1]), 3: pack_keys([2])}, Reads()) == []
+
+
 def test_a_chain_of_any_length_is_followed():
     chain = {key: pack_keys([key - 1]) for key in range(2, 5000)}
     assert all_dependents([1], chain, Reads()) == list(range(4999, 1, -1))
