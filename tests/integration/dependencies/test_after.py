@@ -207,13 +207,13 @@ def test_the_unused_key_of_a_duplicate_leads_to_its_original(client: Client, tmp
 
 
 def test_the_key_of_a_duplicate_is_used_up(client: Client) -> None:
-    original, [key] = client.submit(after_part, 1, unique="used up"), client.reserve(1)
+    original, [key] = client.options(unique="used up").submit(after_part, 1), client.reserve(1)
     duplicate = client.options(key=key, unique="used up")
     assert duplicate.submit(after_part, 1).key == original.key
     original.wait(WITHIN_S)
     client.free_unique("used up")
     assert duplicate.submit(after_part, 1).key == original.key
-    assert client.submit(after_part, 2, unique="used up").result(WITHIN_S) == 2
+    assert client.options(unique="used up").submit(after_part, 2).result(WITHIN_S) == 2
     with pytest.raises(Refused, match=f"as a duplicate of task {original.key}: reserve another key"):
         client.options(key=key).submit(after_part, 3)
 
