@@ -246,7 +246,7 @@ def test_a_failed_job_is_shown_and_completed_from_its_last_task(client: Client, 
     until(lambda: client.explain(middle.key).dependencies == expected)
     until(lambda: f"quorate dead retry {last.key} --with-dependencies" in str(client.explain(last.key).whys))
     client.wait([again := settle(client, "retry", parts.keys[1])], WITHIN_S)
-    assert client.dead_dependencies([last.key]) == [parts.keys[2], again, middle.key]
+    assert client.dead_dependencies([last.key]) == [*sorted([parts.keys[2], again]), middle.key]
     broken.unlink()
     retries = {task.key: task.new_key for page in client.retry_job([last.key]) for task in page.tasks}
     assert client.result(retries[last.key], WITHIN_S) == [[1, 2, 3]]
