@@ -33,5 +33,6 @@ class ReloadingTlsContext:
         context.load_cert_chain(self._files.certificate, self._files.key)
         if self._needs_client_certificate:
             context.verify_mode = ssl.CERT_REQUIRED
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ca.crt may hold only an intermediate CA
             context.load_verify_locations(self._files.ca)
         return context

@@ -172,7 +172,8 @@ class NodeSettings:
     )
     tls_dir: Path | None = option(
         None,
-        "Directory with this node's TLS certificates, as created by `quorate certs`. Enables mutual TLS between nodes.",
+        "Directory with this node's TLS certificates: the files of `quorate certs`, or ca.crt, tls.crt and tls.key. "
+        "Enables mutual TLS between nodes.",
     )
     api_tls: bool = option(False, "Serve the API over TLS, using the certificates in --tls-dir.")
     api_tokens: Path | None = option(

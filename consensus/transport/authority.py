@@ -22,13 +22,12 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.certificates import TlsFiles, load_certificate, read
-from quorate.consensus.transport.handshake import URI_PREFIX
+from quorate.consensus.transport.certified_names import URI_PREFIX, WORKER_URI_PREFIX
 from quorate.consensus.transport.resolver import split_address
 
 CA_DAYS = 3650
 NODE_DAYS = 825  # a common upper limit for TLS certificates, and long enough that renewals are rare
 BACKDATED = timedelta(hours=1)  # allows for clock skew between nodes
-WORKER_URI_PREFIX = "quorate-worker:"  # differs from the nodes' prefix, so that a worker cannot pose as a node
 COMMON_NAME_LETTERS_MAX = 64  # the limit in X.509
 HOST_NAME = re.compile(r"(\*\.)?[\w-]{1,63}(\.[\w-]{1,63})*", re.ASCII)
 
@@ -106,7 +105,7 @@ def make_node_certificate(
         host, _ = split_address(node)
     except ValueError as error:
         raise CertificateError(str(error)) from None
-    files = TlsFiles.of_node(directory, node)
+    files = TlsFiles.issued_for_node(directory, node)
     purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     names = [*_names(node, host), *(map(_alternative_name, hosts) if hosts else _certified_hosts(files.certificate))]
     return _make_signed(files, f"node {node}", list(dict.fromkeys(names)), purposes, overwrite=overwrite, days=days)

@@ -1,13 +1,13 @@
 """Loads and validates a node's files for mutual TLS, so that problems are reported before it starts.
 
-A node's certificate is signed by the cluster's own authority and names the node's ID as the URI `quorate:<host:port>`.
-`handshake.py` compares that with the ID that the peer claims, so one node's certificate cannot be used to pose as
-another. Host names are not checked, because the ID includes the port and is therefore stricter. Only TLS 1.3 is
-allowed, since both ends are Quorate nodes.
+A node's certificate is signed by the cluster's own authority. OpenSSL does not check its names: `handshake.py` compares
+them with the ID that the peer claims, by the rule in `certified_names.py`. Only TLS 1.3 is allowed, since both ends are
+Quorate nodes.
 """
 
 from __future__ import annotations
 
+import os
 import ssl
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -17,7 +17,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from quorate.consensus.errors import CertificateError
-from quorate.consensus.transport.handshake import URI_PREFIX
+from quorate.consensus.transport.certified_names import certified_names, identifies, remedy
 from quorate.consensus.transport.stream import Cipher
 
 
@@ -37,6 +37,17 @@ class TlsFiles:
 
     @classmethod
     def of_node(cls, directory: Path, node: str) -> TlsFiles:
+        """Return a node's files: those named by `quorate certs` or, if only that exists, `tls.crt` with `tls.key`.
+
+        Args:
+            directory: The certificate directory.
+            node: The node's peer address, as `host:port`.
+        """
+        own, shared = cls.issued_for_node(directory, node), cls._named(directory, "tls")
+        return shared if not os.path.exists(own.certificate) and os.path.exists(shared.certificate) else own
+
+    @classmethod
+    def issued_for_node(cls, directory: Path, node: str) -> TlsFiles:
         """Return the paths that `quorate certs` uses for a node.
 
         Args:
@@ -81,10 +92,8 @@ def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
     load_certificate(files.ca, "the CA certificate")
     certificate = load_certificate(files.certificate, f"the certificate of node {node}")
     _check_dates(files.certificate, certificate, datetime.now(UTC))
-    if URI_PREFIX + node not in certified_uris(certificate):
-        raise CertificateError(
-            f"{files.certificate} does not name node {node}: create the node's certificate with `quorate certs node {node}`"
-        )
+    if not identifies(certified_names(certified_uris(certificate), _names(certificate, x509.DNSName)), node):
+        raise CertificateError(f"{files.certificate} does not name node {node}: {remedy(node)}")
     _check_key(files.key)
     contexts = TlsContexts(
         server=_context(files, ssl.PROTOCOL_TLS_SERVER), client=_context(files, ssl.PROTOCOL_TLS_CLIENT)
@@ -129,11 +138,15 @@ def load_certificate(path: Path, what: str) -> x509.Certificate:
 
 
 def certified_uris(certificate: x509.Certificate) -> list[str]:
+    return _names(certificate, x509.UniformResourceIdentifier)
+
+
+def _names(certificate: x509.Certificate, kind: type[x509.DNSName | x509.UniformResourceIdentifier]) -> list[str]:
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:
         return []
-    return names.get_values_for_type(x509.UniformResourceIdentifier)
+    return names.get_values_for_type(kind)
 
 
 def read(path: Path, what: str) -> bytes:
@@ -142,7 +155,8 @@ def read(path: Path, what: str) -> bytes:
         return path.read_bytes()
     except OSError as error:
         raise CertificateError(
-            f"{path}, {what}, cannot be read: {error.strerror}; create these files with `quorate certs`"
+            f"{path}, {what}, cannot be read: {error.strerror}; create these files with `quorate certs`, "
+            "or provide ca.crt, tls.crt and tls.key from another issuer"
         ) from None
 
 
@@ -150,7 +164,7 @@ def _check_dates(path: Path, certificate: x509.Certificate, now: datetime) -> No
     begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now >= ends:
         raise CertificateError(
-            f"{path} expired on {ends:%Y-%m-%d %H:%M} UTC: create a new one with `quorate certs node`"
+            f"{path} expired on {ends:%Y-%m-%d %H:%M} UTC: renew it at its issuer, or with `quorate certs node`"
         )
     if now < begins:
         raise CertificateError(f"{path} is not valid before {begins:%Y-%m-%d %H:%M} UTC: check this machine's clock")
@@ -169,6 +183,7 @@ def _context(files: TlsFiles, protocol: int) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.check_hostname = False  # the handshake checks the node ID instead
     context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ca.crt may hold only an intermediate CA
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     try:
         context.load_cert_chain(files.certificate, files.key)

@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass
 from operator import attrgetter
 from typing import Any
 
+from quorate.consensus.transport.certified_names import DNS_PREFIX, URI_PREFIX, identifies, remedy
 from quorate.consensus.transport.frames import FrameError
 
 PROTOCOL_MIN = 2  # older nodes lack application messages and some built-in commands, so their state would diverge
@@ -26,7 +27,6 @@ PROTOCOL_MAX = 5  # Quorate 0.1 and 0.2 speak protocol 1, and each later release
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255
 DETAIL_CHARACTERS_MAX = 300
-URI_PREFIX = "quorate:"  # a certificate names its node as URI `quorate:<node id>`
 
 
 class Reason(enum.Enum):
@@ -122,7 +122,7 @@ def decode_handshake(message: dict[str, Any]) -> HandshakeMessage:
 
 
 def answer_hello(hello: Hello, own: Identity, certified: Collection[str] | None) -> Welcome | Refusal:
-    """Answer a hello. `certified` has the URIs in the dialing node's certificate, or is `None` without TLS."""
+    """Answer a hello. `certified` has the names in the dialing node's certificate, or is `None` without TLS."""
     dialer = hello.own
     if dialer.cluster != own.cluster:
         return _other_cluster(own, dialer)
@@ -164,13 +164,10 @@ def choose_protocol(one: Identity, other: Identity) -> int | None:
 
 def _certificate_refusal(node: str, certified: Collection[str] | None) -> Refusal | None:
     """Return a refusal if TLS is in use and the peer's certificate does not name `node`, otherwise `None`."""
-    if certified is None or URI_PREFIX + node in certified:
+    if certified is None or identifies(certified, node):
         return None
-    named = ", ".join(uri.removeprefix(URI_PREFIX) for uri in certified if uri.startswith(URI_PREFIX))
-    detail = (
-        f"the certificate of node {node} names {named[:NAME_CHARACTERS_MAX] or 'no node'}: create the right one with "
-        f"`quorate certs node {node}`"
-    )
+    named = ", ".join(sorted(name.partition(":")[2] for name in certified if name.startswith((URI_PREFIX, DNS_PREFIX))))
+    detail = f"the certificate of node {node} names {named[:NAME_CHARACTERS_MAX] or 'no node'}: {remedy(node)}"
     return Refusal(reason=Reason.CERTIFICATE, detail=detail[:DETAIL_CHARACTERS_MAX])
 
 

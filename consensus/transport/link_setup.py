@@ -332,7 +332,7 @@ class LinkSetup:
 
 
 def _certificate_uris(connection: Connection) -> frozenset[str] | None:
-    """Return the URIs in the peer's certificate, or `None` without TLS."""
+    """Return the names in the peer's certificate, or `None` without TLS."""
     cipher = connection.stream.cipher
     return None if cipher is None else cipher.certified()
 

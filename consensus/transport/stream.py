@@ -11,6 +11,8 @@ import socket
 import ssl
 from typing import Any
 
+from quorate.consensus.transport.certified_names import certified_names
+
 OUT_BYTES_MAX = 2 << 20  # the send buffer's limit; more would only delay Raft's heartbeats behind entries and snapshots
 READ_BYTES = 256 * 1024
 TLS_RECORD_BYTES = 16 * 1024  # OpenSSL returns one record per call
@@ -36,10 +38,12 @@ class Cipher:
         self._has_received = False
 
     def certified(self) -> frozenset[str]:
-        """Return the URIs in the peer's certificate."""
+        """Return the names by which the peer's certificate can identify a node."""
         certificate: dict[str, Any] = self._tls.getpeercert() or {}
         names: list[tuple[str, str]] = certificate.get("subjectAltName", ())
-        return frozenset(value for kind, value in names if kind == "URI")
+        return certified_names(
+            (value for kind, value in names if kind == "URI"), (value for kind, value in names if kind == "DNS")
+        )
 
     def advance_handshake(self) -> None:
         try:

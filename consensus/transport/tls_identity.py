@@ -48,7 +48,8 @@ class TlsIdentity:
         if now >= self._warn_at and self.ends - datetime.now(UTC) < EXPIRES_SOON:
             self._warn_at = now + WARN_EVERY_S
             _log.warning(
-                "certificate_expires_soon %s on %s UTC: renew it with `quorate certs node %s --overwrite`",
+                "certificate_expires_soon %s on %s UTC: renew it at its issuer, or with "
+                "`quorate certs node %s --overwrite`",
                 self._files.certificate,
                 f"{self.ends:%Y-%m-%d %H:%M}",
                 self._node,

@@ -90,7 +90,7 @@ def _trip(row: Mapping[str, PeerView] | None, source: str, target: str) -> str:
 
 def _certificate(node: str, expires_at: datetime, now: datetime) -> str:
     days = (expires_at - now).days
-    renew = ": renew it with `quorate certs node`" if days < EXPIRES_SOON.days else ""
+    renew = ": renew it at its issuer, or with `quorate certs node`" if days < EXPIRES_SOON.days else ""
     return f"the certificate of {node} is valid for {days} days{renew}"
 
 

@@ -196,7 +196,7 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
         if expires_at - now < CERTIFICATE_SOON:
             yield finding(
                 f"the node's certificate {'expired' if expires_at <= now else 'expires'} on {expires_at:%Y-%m-%d}: "
-                "create a new one with `quorate certs node`; the node loads it without a restart",
+                "renew it at its issuer, or with `quorate certs node`; the node loads it without a restart",
                 is_wrong=expires_at <= now,
             )
 

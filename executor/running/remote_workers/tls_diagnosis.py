@@ -26,6 +26,7 @@ def load_ssl_context(ca: Path | None, certificate: Path | None, key: Path | None
         if ca is None:
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         else:
+            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # ca.crt may hold only an intermediate CA
             context.load_verify_locations(ca)
         if certificate is not None:
             failure = f"cannot load the certificate {certificate} with the private key {key}"
@@ -81,4 +82,4 @@ def _rejection_reason(*, has_certificate: bool) -> str:
         return (
             "the node rejected the client certificate, which has expired or was issued by another certificate authority"
         )
-    return "the node requires a client certificate; create one with `quorate certs worker`"
+    return "the node requires a client certificate; create one with `quorate certs worker` or your own issuer"

@@ -30,6 +30,7 @@ CORES = (
     "consensus/replica/state_hashes.py",
     "consensus/storage/founding.py",
     "consensus/storage/records.py",
+    "consensus/transport/certified_names.py",
     "consensus/transport/frames.py",
     "consensus/transport/handshake.py",
     "consensus/transport/log_limiter.py",
