@@ -20,7 +20,7 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 
 CALLER = "handlers"
-LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "[::]": "[::1]"}
+LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "[::]": "127.0.0.1"}  # `[::]` accepts IPv4 too, and a pod may lack ::1
 
 
 def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, LocalNodeAccess]:

@@ -10,7 +10,9 @@ def listen(address: str) -> socket.socket:
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     if host != "::":
-        return socket.create_server((host, int(port)), family=socket.AF_INET6 if ":" in host else socket.AF_INET)
+        found = socket.getaddrinfo(host, int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+        family, _, _, _, local = min(found, key=lambda one: one[0] != socket.AF_INET)  # IPv4, if the name has both
+        return socket.create_server(local, family=family)
     if socket.has_dualstack_ipv6():
         return socket.create_server((host, int(port)), family=socket.AF_INET6, dualstack_ipv6=True)
     return socket.create_server(("0.0.0.0", int(port)))

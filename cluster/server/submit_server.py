@@ -24,6 +24,7 @@ from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.submit_frames import IDLE_S, OK, PROOF_BYTES, TOKEN_BYTES_MAX, Frame, FrameReader
 from quorate.cluster.server.call_errors import Aborted, CallContext, DirectCall
 from quorate.cluster.server.guard import Guard
+from quorate.cluster.server.listening import listen
 from quorate.cluster.values.errors import SettingsError
 
 CONNECTIONS_MAX = 256  # further clients submit over gRPC
@@ -62,10 +63,7 @@ class SubmitServer:
         """
         host, _, port = self._address.rpartition(":")
         try:
-            family, _, _, _, socket_address = socket.getaddrinfo(
-                host.strip("[]"), int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-            )[0]
-            listener = socket.create_server(socket_address[:2], family=family)
+            listener = listen(self._address)
         except OSError as error:
             if int(port) == 0:
                 _log.warning("no_submit_port host=%s why=%s: clients will submit over gRPC", host, error.strerror)

@@ -17,6 +17,7 @@ from starlette.responses import PlainTextResponse
 from starlette.types import ASGIApp, Receive, Scope, Send
 from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
 
+from quorate.cluster.server.listening import listen
 from quorate.cluster.server.renewed_context import ReloadingTlsContext
 from quorate.cluster.values.errors import SettingsError
 from quorate.consensus import TlsFiles
@@ -59,14 +60,9 @@ class WebServer:
 
     def start(self) -> None:
         """Start serving. Raises `SettingsError` if the address cannot be bound."""
-        host, _, port = self._address.rpartition(":")
-        self._listener = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
         try:
-            self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            self._listener.bind((host.strip("[]"), int(port)))
-            self._listener.listen()
+            self._listener = listen(self._address)
         except OSError as error:
-            self._listener.close()
             raise SettingsError(f"--probes {self._address} cannot be bound: {error.strerror}") from None
         self._thread.start()
 

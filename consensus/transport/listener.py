@@ -28,12 +28,16 @@ class Listener:
     def __init__(self, listen: str) -> None:
         try:
             host, port = split_address(listen)
+            if host == "::" and not socket.has_dualstack_ipv6():
+                host = "0.0.0.0"
             family, kind, address = _own_address(host, port)
             self.sock = socket.socket(family, kind)
         except (OSError, ValueError) as error:
             raise ConsensusError(f"cannot listen on {listen}: {error}") from None
         try:
             self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # allows an immediate restart after a crash
+            if host == "::":  # accept IPv4 too, whatever net.ipv6.bindv6only says
+                self.sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
             self.sock.setblocking(False)
             self.sock.bind(address)
             self.sock.listen(BACKLOG)
@@ -56,7 +60,7 @@ class Listener:
         except OSError:  # the peer has already disconnected
             sock.close()
             return None
-        return sock, str(address[0])
+        return sock, str(address[0]).removeprefix("::ffff:")
 
 
 def _own_address(host: str, port: int) -> tuple[int, int, Any]:
