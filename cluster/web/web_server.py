@@ -1,7 +1,8 @@
 """The HTTP server of `--probes`: a thread whose event loop serves an ASGI application.
 
 With `--api-tls` it serves HTTPS. Few orchestrators handle certificates, so the same port also answers the health probes
-over plain HTTP. The first byte of a connection identifies the protocol.
+over plain HTTP. Peers on loopback, such as `kubectl port-forward`, may use plain HTTP for everything. The first byte of a
+connection identifies the protocol.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from quorate.cluster.server.listening import listen
 from quorate.cluster.server.renewed_context import ReloadingTlsContext
 from quorate.cluster.values.errors import SettingsError
 from quorate.consensus import TlsFiles
+from quorate.executor.internal_api import is_loopback
 
 STOP_S = 5.0
 FIRST_BYTE_S = 5.0
@@ -143,14 +145,26 @@ async def _first_byte(connection: socket.socket) -> bytes:
 
 
 class _PlainProbes:
-    """Middleware that refuses plain HTTP for everything except the probes."""
+    """Middleware that refuses plain HTTP from other machines for everything except the probes."""
 
     def __init__(self, app: ASGIApp) -> None:
         self._app = app
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "http" and scope["scheme"] == "http" and scope["path"] not in PROBES:
-            refusal = PlainTextResponse(f"use https: plain HTTP is served only for {' and '.join(PROBES)}\n", 403)
+        if (
+            scope["type"] == "http"
+            and scope["scheme"] == "http"
+            and scope["path"] not in PROBES
+            and not _is_local(scope)
+        ):
+            why = f"use https: plain HTTP is served only on loopback, and for {' and '.join(PROBES)}\n"
+            refusal = PlainTextResponse(why, 403)
             await refusal(scope, receive, send)
             return
         await self._app(scope, receive, send)
+
+
+def _is_local(scope: Scope) -> bool:
+    """Return whether the connection's peer is on loopback. Proxy headers have no influence on this."""
+    host, port = scope.get("client") or ("", 0)
+    return is_loopback(f"{host}:{port}")

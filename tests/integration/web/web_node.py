@@ -88,11 +88,11 @@ def code_blocks(page: str, language: str) -> list[str]:
 
 def documented_location(url: str) -> str:
     """Return the manual's nginx configuration, for the node at `url`, which may be an HTTP or an HTTPS URL."""
-    (location,) = code_blocks("operate/web-ui.md", "nginx")
-    assert "https://127.0.0.1:7010" in location
-    if url.startswith("http:"):
-        location = re.sub(r" *proxy_ssl_.*\n", "", location)
-    return location.replace("https://127.0.0.1:7010", url)
+    location, for_https = code_blocks("operate/web-ui.md", "nginx")
+    assert "http://127.0.0.1:7010" in location
+    if url.startswith("https:"):
+        location = location.replace("}", for_https + "}")
+    return location.replace("http://127.0.0.1:7010", url)
 
 
 @contextmanager

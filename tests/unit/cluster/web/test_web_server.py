@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import httpx
 import pytest
 import uvloop
 
@@ -20,7 +21,7 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.web.app import WebApp
 from quorate.cluster.web.page_access import PageAccess
-from quorate.cluster.web.web_server import WebServer
+from quorate.cluster.web.web_server import WebServer, _PlainProbes
 from quorate.consensus import TlsFiles
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
 
@@ -94,7 +95,7 @@ def test_a_taken_port_is_said_by_its_option() -> None:
         WebServer(f"127.0.0.1:{port}", _nothing, None, lambda: None).start()
 
 
-def test_beside_https_plain_http_is_answered_for_probes_alone(tmp_path: Path) -> None:
+def test_beside_https_plain_http_is_answered_on_loopback(tmp_path: Path) -> None:
     make_authority(tmp_path)
     make_node_certificate(tmp_path, "127.0.0.1:1")
     trusting = ssl.create_default_context(cafile=tmp_path / "ca.crt")
@@ -102,14 +103,28 @@ def test_beside_https_plain_http_is_answered_for_probes_alone(tmp_path: Path) ->
         assert ask(port, "/livez") == ask(port, "/livez", trusting) == (200, "ok")
         assert ask(port, "/readyz") == ask(port, "/readyz", trusting) == (503, "it is starting")
         assert ask(port, "/", trusting)[0] == 200
-        status, why = ask(port, "/")
-        assert (status, "https" in why) == (403, True)
+        assert ask(port, "/")[0] == 200
         with pytest.raises(ssl.SSLError):
             ask(port, "/livez", ssl.create_default_context())
         # a renewed certificate is taken up
         make_authority(tmp_path, overwrite=True)
         make_node_certificate(tmp_path, "127.0.0.1:1", overwrite=True)
         assert ask(port, "/livez", ssl.create_default_context(cafile=tmp_path / "ca.crt")) == (200, "ok")
+
+
+@pytest.mark.parametrize(
+    ("peer", "status"), [("::1", 200), ("::ffff:127.0.0.1", 200), ("10.0.0.1", 403), ("::ffff:10.0.0.1", 403)]
+)
+def test_beside_https_other_machines_get_plain_http_for_probes_alone(peer: str, status: int) -> None:
+    node: Any = StartingNode()
+    app = _PlainProbes(WebApp(SETTINGS, node, PageAccess((), is_local=True)).app)
+
+    async def statuses() -> list[int]:
+        transport, headers = httpx.ASGITransport(app, client=(peer, 1)), {"x-forwarded-for": "127.0.0.1"}
+        async with httpx.AsyncClient(transport=transport, base_url="http://localhost", headers=headers) as client:
+            return [(await client.get(path)).status_code for path in ("/livez", "/")]
+
+    assert asyncio.run(statuses()) == [200, status]
 
 
 def test_the_health_service_of_grpc_answers() -> None:
