@@ -45,7 +45,7 @@ if TYPE_CHECKING:
         UnbindAnswer,
     )
     from quorate.consensus.storage.journal import SyncMode
-    from quorate.consensus.stored_ledger import StoredLedger
+    from quorate.consensus.stored_ledger import LedgerSource, StoredLedger, is_ledger_file
     from quorate.consensus.transport.authority import (
         MadeCertificate,
         make_authority,
@@ -77,6 +77,7 @@ __all__ = [
     "InvalidArgument",
     "KeyService",
     "KeySet",
+    "LedgerSource",
     "LedgerStatistics",
     "MadeCertificate",
     "NoQuorum",
@@ -95,6 +96,7 @@ __all__ = [
     "TlsFiles",
     "UnbindAnswer",
     "certificate_end",
+    "is_ledger_file",
     "make_authority",
     "make_node_certificate",
     "make_worker_certificate",
@@ -112,7 +114,7 @@ _LAZY_NAMES = {
     "ledger.table": ("Context", "Table"),
     "operations": ("BindAnswer", "CancelAnswer", "ClaimAnswer", "ExecuteAnswer", "ShareRow", "UnbindAnswer"),
     "storage.journal": ("SyncMode",),
-    "stored_ledger": ("StoredLedger",),
+    "stored_ledger": ("LedgerSource", "StoredLedger", "is_ledger_file"),
     "transport.authority": ("MadeCertificate", "make_authority", "make_node_certificate", "make_worker_certificate"),
     "transport.certificates": ("TlsFiles", "certificate_end"),
     "views": ("LedgerStatistics", "PeerConnection", "SessionView"),

@@ -8,6 +8,7 @@ counts as committed.
 from __future__ import annotations
 
 import contextlib
+import errno
 import os
 import secrets
 import shutil
@@ -15,6 +16,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import Protocol
 
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.ledger.bindings import Binding
@@ -36,13 +38,40 @@ COPY_ATTEMPTS = 10  # a running node may delete files while its directory is bei
 RECENT_ENTRIES = 1000  # how many of the last log entries are searched for the latest time
 
 
+class LedgerSource(Protocol):
+    """The files of a ledger directory, which may be on another machine. `str()` names the source in error messages."""
+
+    def names(self) -> Sequence[str]:
+        """Return the names of the files that the directory has now."""
+
+    def copy(self, name: str, target: Path) -> None:
+        """Copy one file.
+
+        Args:
+            name: The name of the file in the directory.
+            target: The local file to write.
+
+        Raises:
+            FileNotFoundError: The file does not exist, or was deleted during the copy.
+        """
+
+
+def is_ledger_file(name: str) -> bool:
+    """Return whether `StoredLedger` needs a file of a ledger directory. This is never true for a path.
+
+    Args:
+        name: The name of the file.
+    """
+    return name in (IDENTITY_NAME, *SLOT_NAMES) or is_snapshot(name) or is_segment(name)
+
+
 class StoredLedger:
     """An offline copy of a ledger, for inspection, backup, and recovery after a quorum of the disks is lost.
 
     Every entry in the source's log counts as committed. Changes that only the lost members had are missing.
 
     Args:
-        path: A node's data directory, which may be in use, or a file written by `save`.
+        path: A node's data directory, which may be in use, a file written by `save`, or a `LedgerSource`.
         tables: The ledger's custom tables, as for `KeyService`. The stored state is loaded into them.
 
     Attributes:
@@ -55,15 +84,17 @@ class StoredLedger:
         DataDirectoryError: The source is unreadable, damaged, empty, or has an unsupported format.
     """
 
-    def __init__(self, path: Path, tables: Sequence[Table] = ()) -> None:
+    def __init__(self, path: Path | LedgerSource, tables: Sequence[Table] = ()) -> None:
         self._ledger = LedgerMachine(tables)
         self.time_ms = 0  # wall-clock time of the latest command, or 0 if unknown
         self.cluster, self.node, self.members = "", "", tuple[str, ...]()
         self._last: LogEntry  # the last log entry, as (command, index, term)
         self._before: LogEntry  # the entry before it, which a snapshot also stores
         try:
-            if path.is_dir():
+            if not isinstance(path, Path):
                 self._read_directory(path)
+            elif path.is_dir():
+                self._read_directory(_LocalDirectory(path))
             else:
                 self._read_file(path)
         except OSError as error:
@@ -181,10 +212,9 @@ class StoredLedger:
         self._before, self._last = snapshot.head.before, snapshot.head.last
         self._advance_time([self._before, self._last])
 
-    def _read_directory(self, path: Path) -> None:
+    def _read_directory(self, path: LedgerSource) -> None:
         """Load the newest snapshot and replay the log, from a copy, because opening a directory may repair it."""
-        with tempfile.TemporaryDirectory(prefix="quorate-ledger-") as folder:
-            copied = Path(folder)
+        with _temporary_directory() as copied:
             _copy(path, copied)
             header = read_header(
                 (copied / IDENTITY_NAME).read_bytes(), FileKind.IDENTITY, name=str(path), cluster=None, node=None
@@ -222,19 +252,50 @@ def _move_away(directory: Path) -> Path:
     return moved
 
 
-def _copy(source: Path, target: Path) -> None:
+@contextlib.contextmanager
+def _temporary_directory() -> Iterator[Path]:
+    """Provide a directory for a copy of the ledger. Raises `DataDirectoryError` if there is none, or it fills up."""
+    advice = "set TMPDIR to a writable directory with space for a copy of the ledger"
+    try:
+        temporary = tempfile.TemporaryDirectory(prefix="quorate-ledger-")
+    except OSError as error:
+        raise DataDirectoryError(f"no temporary directory can be created ({error.strerror}): {advice}") from None
+    with temporary as folder:
+        try:
+            yield Path(folder)
+        except OSError as error:
+            if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                raise DataDirectoryError(f"the temporary directory {folder} is full: {advice}") from None
+            raise
+
+
+class _LocalDirectory:
+    """The `LedgerSource` of a directory on this machine."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def __str__(self) -> str:
+        return str(self._path)
+
+    def names(self) -> Sequence[str]:
+        return os.listdir(self._path)
+
+    def copy(self, name: str, target: Path) -> None:
+        shutil.copyfile(self._path / name, target)
+
+
+def _copy(source: LedgerSource, target: Path) -> None:
     """Copy the snapshots, then the votes, then the segments, so that each part covers what the earlier ones need."""
     for attempt in range(COPY_ATTEMPTS):
         try:
-            names = os.listdir(source)
-            snapshots = [name for name in names if is_snapshot(name)]
-            for name in (*snapshots, IDENTITY_NAME, *SLOT_NAMES):
-                shutil.copyfile(source / name, target / name)
-            for name in filter(is_segment, os.listdir(source)):
-                shutil.copyfile(source / name, target / name)
+            for name in (*filter(is_snapshot, source.names()), IDENTITY_NAME, *SLOT_NAMES):
+                source.copy(name, target / name)
+            for name in sorted(filter(is_segment, source.names())):
+                source.copy(name, target / name)
             return
         except FileNotFoundError:
-            if attempt == COPY_ATTEMPTS - 1 or not (source / IDENTITY_NAME).exists():
+            if attempt == COPY_ATTEMPTS - 1 or IDENTITY_NAME not in source.names():
                 raise
             for name in os.listdir(target):
                 (target / name).unlink()

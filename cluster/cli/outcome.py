@@ -97,12 +97,17 @@ def client_for(api: str | None, directory: Path | None, *, keys_block: int = KEY
 
     `keys_block` is the number of task keys that the client reserves from the cluster at a time.
     """
+    return Client(addresses_for(api, directory), keys_block=keys_block)
+
+
+def addresses_for(api: str | None, directory: Path | None) -> str:
+    """Return the API addresses from --api or --dir, or else $QUORATE_API. Raises `SettingsError` if there are none."""
     if api and directory:
         raise SettingsError("--api and --dir were both given: use one")
     addresses = api or (api_addresses(directory) if directory else os.environ.get("QUORATE_API", ""))
     if not addresses:
         raise SettingsError("no cluster given: use --api HOST:PORT or --dir DIRECTORY, or set QUORATE_API")
-    return Client(addresses, keys_block=keys_block)
+    return addresses
 
 
 def answered(views: list[View]) -> list[View]:

@@ -56,6 +56,7 @@ from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.last_will import LastWill
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.vote_keeper import VoteKeeper
+from quorate.cluster.node.monitoring.ledger_directory import LedgerDirectory
 from quorate.cluster.node.monitoring.views import NodeViews
 from quorate.cluster.node.ordering.order_keeper import OrderKeeper
 from quorate.cluster.node.ordering.task_order import OrderTable
@@ -343,6 +344,7 @@ class Parts:
         parts_with_counters = (flow, submits, dead, doubts, scheduler, scanner, missing, self._history)
         self.api = ApiComponents(
             ledger=ledger,
+            ledger_directory=LedgerDirectory(settings.data_dir / "ledger", settings.listen, ledger.leader),
             topic_ownership=self._ownership,
             submits=submits,
             aliases=core.aliases,

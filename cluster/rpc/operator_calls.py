@@ -47,6 +47,7 @@ from quorate.cluster.values.views import (
     TaskFilter,
     UnfinishedPage,
 )
+from quorate.cluster.values.views.ledger_files import LedgerChunk, LedgerFiles
 
 MEMBER_CHANGE_S = 20.0  # timeout; a joining node first receives the whole replicated state
 SCAN_S = 15.0  # timeout; a node scans part of a topic, and may have to write records
@@ -141,6 +142,8 @@ _TABLE = (
     # This report that a node has stopped needs no token, because the receiving node verifies it.
     OperatorCall("SessionEnded", "session_ended", role=Role.ANYONE, check=_member),
     OperatorCall("Machine", "machine", MachineView, attempt_s=SCAN_S, role=Role.READ),
+    OperatorCall("LedgerFiles", "ledger_files", LedgerFiles),
+    OperatorCall("LedgerChunk", "ledger_chunk", LedgerChunk, attempt_s=SCAN_S),
     OperatorCall("Lanes", "lanes", LanesView, role=Role.READ),
     OperatorCall("Runs", "runs", RunsView, role=Role.READ),
     OperatorCall("Labels", "labels", LabelView, "labels", is_list=True, role=Role.READ),

@@ -471,6 +471,40 @@ class SessionEndedResponse(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class LedgerFilesRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class LedgerFilesResponse(_message.Message):
+    __slots__ = ("node", "is_leader", "names")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    IS_LEADER_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    is_leader: bool
+    names: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, node: _Optional[str] = ..., is_leader: _Optional[bool] = ..., names: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class LedgerChunkRequest(_message.Message):
+    __slots__ = ("node", "name", "offset")
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    node: str
+    name: str
+    offset: int
+    def __init__(self, node: _Optional[str] = ..., name: _Optional[str] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class LedgerChunkResponse(_message.Message):
+    __slots__ = ("data", "is_last", "is_missing")
+    DATA_FIELD_NUMBER: _ClassVar[int]
+    IS_LAST_FIELD_NUMBER: _ClassVar[int]
+    IS_MISSING_FIELD_NUMBER: _ClassVar[int]
+    data: bytes
+    is_last: bool
+    is_missing: bool
+    def __init__(self, data: _Optional[bytes] = ..., is_last: _Optional[bool] = ..., is_missing: _Optional[bool] = ...) -> None: ...
+
 class MachineRequest(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...

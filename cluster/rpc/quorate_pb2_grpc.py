@@ -80,6 +80,16 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.MachineRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.MachineResponse.FromString,
                 _registered_method=True)
+        self.LedgerFiles = channel.unary_unary(
+                '/quorate.v1.Quorate/LedgerFiles',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.LedgerFilesRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LedgerFilesResponse.FromString,
+                _registered_method=True)
+        self.LedgerChunk = channel.unary_unary(
+                '/quorate.v1.Quorate/LedgerChunk',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.LedgerChunkRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LedgerChunkResponse.FromString,
+                _registered_method=True)
         self.Lanes = channel.unary_unary(
                 '/quorate.v1.Quorate/Lanes',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.LanesRequest.SerializeToString,
@@ -328,6 +338,18 @@ class QuorateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Machine(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def LedgerFiles(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def LedgerChunk(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -607,6 +629,16 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.Machine,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.MachineRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.MachineResponse.SerializeToString,
+            ),
+            'LedgerFiles': grpc.unary_unary_rpc_method_handler(
+                    servicer.LedgerFiles,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.LedgerFilesRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.LedgerFilesResponse.SerializeToString,
+            ),
+            'LedgerChunk': grpc.unary_unary_rpc_method_handler(
+                    servicer.LedgerChunk,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.LedgerChunkRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.LedgerChunkResponse.SerializeToString,
             ),
             'Lanes': grpc.unary_unary_rpc_method_handler(
                     servicer.Lanes,
@@ -1130,6 +1162,60 @@ class Quorate:
             '/quorate.v1.Quorate/Machine',
             cluster_dot_rpc_dot_quorate__pb2.MachineRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.MachineResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LedgerFiles(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/LedgerFiles',
+            cluster_dot_rpc_dot_quorate__pb2.LedgerFilesRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.LedgerFilesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LedgerChunk(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/LedgerChunk',
+            cluster_dot_rpc_dot_quorate__pb2.LedgerChunkRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.LedgerChunkResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -1,7 +1,7 @@
 """`quorate ledger`: backs up and inspects a ledger, and restores it after a quorum of disks is lost.
 
 The ledger records the members, which keys have been issued and executed, and the unique values in use. The tasks
-themselves are in Kafka. These commands work on a ledger's files and contact no node.
+themselves are in Kafka. These commands work on a ledger's files, which `save` can also fetch from a running node.
 """
 
 from __future__ import annotations
@@ -14,8 +14,18 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorate.cluster.cli.deployment.ledger_backups import backups_in, new_backup, prune
 from quorate.cluster.cli.deployment.topics import KafkaConfigOption, PrefixOption
-from quorate.cluster.cli.outcome import JsonOption, YesOption, local_time, reporting_errors, seconds
+from quorate.cluster.cli.outcome import (
+    ApiOption,
+    DirOption,
+    JsonOption,
+    YesOption,
+    addresses_for,
+    local_time,
+    reporting_errors,
+    seconds,
+)
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.errors import SettingsError
@@ -24,7 +34,9 @@ from quorate.consensus.errors import ConsensusError
 if TYPE_CHECKING:
     from quorate.consensus import StoredLedger
 
-SOURCE_HELP = "A node's --data-dir, or a backup file written by `quorate ledger save`."
+SOURCE_HELP = (
+    "A node's --data-dir, a file written by `quorate ledger save`, or a directory of such backups (the newest is used)."
+)
 DataDirOption = Annotated[Path, typer.Option(help="The node's --data-dir.")]
 
 ledger = typer.Typer(no_args_is_help=True, help="Back up, inspect and restore a node's ledger.")
@@ -32,25 +44,46 @@ ledger = typer.Typer(no_args_is_help=True, help="Back up, inspect and restore a 
 
 @ledger.command()
 def save(
-    file: Annotated[Path, typer.Argument(help="The backup file to write. An existing file is replaced.")],
-    data_dir: DataDirOption,
+    file: Annotated[
+        Path, typer.Argument(help="The backup file to write or replace, or an existing directory for a dated file.")
+    ],
+    data_dir: Annotated[
+        Path | None, typer.Option(help="Read this --data-dir of a node. Default: fetch the ledger through the API.")
+    ] = None,
+    keep: Annotated[
+        int | None,
+        typer.Option(min=1, metavar="N", help="After saving into a directory, delete all but the N newest backups."),
+    ] = None,
+    api: ApiOption = None,
+    directory: DirOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Back up a node's ledger to a file. The node can keep running."""
+    """Back up the ledger to a file, through the API or from a node's data directory. The nodes can keep running."""
+    from quorate.cluster.cli.deployment.ledger_download import download_ledger
+
     with reporting_errors():
-        stored = _read(data_dir)
+        if data_dir is not None and (api or directory):
+            raise SettingsError(f"--data-dir and {'--api' if api else '--dir'} were both given: use one")
+        is_dated = os.path.isdir(file)
+        if keep is not None and not is_dated:
+            raise SettingsError(f"--keep needs a directory of backups, but {file} is not an existing directory")
+        stored = download_ledger(addresses_for(api, directory)) if data_dir is None else _read(data_dir)
+        target = new_backup(file) if is_dated else file
         try:
-            stored.save(file)
+            stored.save(target)
         except OSError as error:
-            raise SettingsError(f"{file} cannot be written: {error.strerror}") from None
-        _print_ledger(stored, json_output=json_output)
+            raise SettingsError(f"{target} cannot be written: {error.strerror}") from None
+        if keep is not None:
+            prune(target, keep)
+        _print_ledger(stored, target, json_output=json_output)
 
 
 @ledger.command()
 def show(source: Annotated[Path, typer.Argument(help=SOURCE_HELP)], json_output: JsonOption = False) -> None:
     """Show a ledger's members, last entry and task counts."""
     with reporting_errors():
-        _print_ledger(_read(source), json_output=json_output)
+        source = _newest_backup(source)
+        _print_ledger(_read(source), source, json_output=json_output)
 
 
 @ledger.command()
@@ -79,8 +112,9 @@ def restore(
 
     with reporting_errors():
         target = data_dir / "ledger"
-        stored = _read(source or data_dir)
-        _print_ledger(stored, json_output=False)
+        source = data_dir if source is None else _newest_backup(source)
+        stored = _read(source)
+        _print_ledger(stored, source, json_output=False)
         if kafka or kafka_config:
             access = kafka_access(kafka, kafka_config, properties_of_environment(os.environ))
             _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
@@ -103,6 +137,19 @@ def restore(
         echo(f"{listen} was not a voter before: if the node exits with a --take-over-topics token, start it with that")
 
 
+def _newest_backup(source: Path) -> Path:
+    """Return the newest file of a directory of backups, and any other source unchanged. Raises `SettingsError`."""
+    from quorate.consensus import is_ledger_file
+
+    if not os.path.isdir(source) or os.path.isdir(source / "ledger"):
+        return source
+    if backups := backups_in(source):
+        return backups[0]
+    if not any(map(is_ledger_file, os.listdir(source))):
+        raise SettingsError(f"{source} contains neither a ledger nor a backup named YYYYMMDDTHHMMSSZ.ledger")
+    return source
+
+
 def _read(path: Path) -> StoredLedger:
     """Load the ledger from a node's data directory, a ledger directory or a backup file. Raises `SettingsError`."""
     from quorate.cluster.node.all_tables import new_tables
@@ -115,7 +162,7 @@ def _read(path: Path) -> StoredLedger:
         raise SettingsError(str(error)) from None
 
 
-def _print_ledger(stored: StoredLedger, *, json_output: bool) -> None:
+def _print_ledger(stored: StoredLedger, path: Path, *, json_output: bool) -> None:
     numbers = {
         "entry": stored.index,
         "executed": stored.executed_count,
@@ -124,10 +171,10 @@ def _print_ledger(stored: StoredLedger, *, json_output: bool) -> None:
     }
     if json_output:
         names = {"cluster": stored.cluster, "node": stored.node, "members": stored.members, "time_ms": stored.time_ms}
-        print_json({**names, **numbers})
+        print_json({**names, **numbers, "path": str(path)})
         return
     age = seconds(max(0.0, time.time() - stored.time_ms / 1000))
-    echo(f"ledger of {stored.node}, members {', '.join(stored.members)}")
+    echo(f"ledger of {stored.node}, members {', '.join(stored.members)}, in {path}")
     echo(f"last entry {stored.index:,}, written {local_time(stored.time_ms)} ({age} ago)")
     echo(
         f"{numbers['executed']:,} tasks executed, all issued keys below {numbers['keys_given_out_below']:,}, "

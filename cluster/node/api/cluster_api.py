@@ -9,6 +9,7 @@ import time
 
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView
+from quorate.cluster.values.views.ledger_files import LedgerChunk, LedgerFiles
 
 
 class ClusterApi:
@@ -60,6 +61,27 @@ class ClusterApi:
     def members(self) -> list[MemberView]:
         """Return all voters of the Raft group, and the non-voting nodes that are connected to this node."""
         return self._components.views.members()
+
+    def ledger_files(self) -> LedgerFiles:
+        """List the files of this node's ledger, for `quorate ledger save`. This needs no quorum."""
+        return self._components.ledger_directory.files()
+
+    def ledger_chunk(self, node: str, name: str, offset: int) -> LedgerChunk:
+        """Read a part of a file that `ledger_files` has listed.
+
+        Args:
+            node: The peer address of the node that has listed the file.
+            name: The name of the file.
+            offset: The position of the first byte to read.
+
+        Returns:
+            Up to 3 MiB of the file.
+
+        Raises:
+            Refused: The name is not that of a ledger file.
+            Unavailable: This node is not `node`.
+        """
+        return self._components.ledger_directory.chunk(node, name, offset)
 
     def add_member(self, node: str, *, timeout_s: float) -> list[str]:
         """Add a voter to the Raft group. Safe to repeat.

@@ -14,6 +14,7 @@ from quorate.cluster.node.handlers.missing_handlers import MissingHandlers
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.load.runs import NodeRuns
+from quorate.cluster.node.monitoring.ledger_directory import LedgerDirectory
 from quorate.cluster.node.monitoring.views import NodeViews
 from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.peer_queries import PeerQueries
@@ -35,6 +36,7 @@ class ApiComponents:
     """The components that the API methods call. `partition_count` is that of the task topic, or 0 if it is unknown."""
 
     ledger: KeyService
+    ledger_directory: LedgerDirectory
     topic_ownership: TopicOwnership
     submits: Submits
     aliases: AliasTable

@@ -81,7 +81,7 @@ def test_after_a_restore_an_ordered_task_does_not_wait_for_a_finished_predecesso
         with Client(node["api"], timeout_s=WITHIN_S) as client:
             client.pause("handler:step")
             finished = client.options(order_key="a").submit("step", log).key
-            assert ledger("save", backup, "--data-dir", node["data_dir"]).returncode == 0
+            assert ledger("save", backup, "--api", node["api"]).returncode == 0
             client.resume("handler:step")
             client.wait([finished], WITHIN_S)
             client.pause("handler:step")
