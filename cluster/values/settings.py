@@ -103,6 +103,11 @@ class NodeSettings:
         "",
         "Take over the topics of a stopped cluster and run its tasks. The value is the token from the error message.",
     )
+    strict_takeover: bool = option(
+        False,
+        "Never take over another cluster's topics only because its addresses match. A takeover then needs "
+        "--take-over-topics, except after `quorate ledger restore`.",
+    )
     name: str = option("", "Name of this node in logs, commands and the web UI. Default: derived from --listen.")
     acks: str = option(
         "1",

@@ -108,6 +108,7 @@ def restore(
     must join with empty data directories.
     """
     from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
+    from quorate.cluster.node.topics.restore_marker import mark_restored
     from quorate.cluster.node.topics.topics_owner import LEDGER_IDENTITY_VALUES
 
     with reporting_errors():
@@ -126,6 +127,7 @@ def restore(
             stored.unbind(value)
         try:
             moved = stored.begin_anew(target, listen)  # returns where it moved the previous ledger, if any
+            mark_restored(data_dir)
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None
     echo(f"{target} is ready{f'; the previous ledger was moved to {moved}' if moved else ''}")

@@ -17,6 +17,7 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.node.all_tables import new_tables
+from quorate.cluster.node.topics.restore_marker import is_takeover_strict
 from quorate.cluster.node.topics.takeover import takeover_refusal
 from quorate.cluster.node.topics.topics_owner import IDENTITY, has_issued_keys, host_if_loopback
 from quorate.cluster.values.errors import SettingsError, Unavailable
@@ -111,7 +112,10 @@ def ownership_error(settings: NodeSettings) -> str:
         return ""
     if owner is None and not topic.were_used():
         return ""
-    return takeover_refusal(settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics)
+    # A ledger that cannot be read here may be the owner's, and a non-voting node waits for the voters.
+    is_certain = settings.listen in members if ledger is not None else not (settings.data_dir / "ledger").exists()
+    is_strict, host = is_certain and is_takeover_strict(settings), host_if_loopback(members)
+    return takeover_refusal(settings.prefix, owner, members, host, settings.take_over_topics, is_strict=is_strict)
 
 
 def _stored_ledger(directory: Path) -> StoredLedger | None:

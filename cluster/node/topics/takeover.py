@@ -6,7 +6,7 @@ ledger, so a cluster that has lost its ledger no longer matches the record.
 A takeover is allowed in two cases:
 
 - The nodes have the same addresses as the recorded owner's. This is how a cluster recovers from a lost ledger: it
-  starts again with empty data directories.
+  starts again with empty data directories. `--strict-takeover` limits this case to a ledger that was restored.
 - The operator passes `--take-over-topics` with a token that names the current owner record. The takeover writes a new
   record, so a token that is left in a configuration file cannot cause a second takeover.
 """
@@ -46,13 +46,20 @@ def is_same_deployment(owner: Owner, members: Collection[str], host: str) -> boo
     return bool(members) and set(members) <= set(owner.nodes) and host == owner.host
 
 
-def takeover_refusal(prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str) -> str:
-    """Return why this cluster may not take over used topics, or "" if it may. `token` is `--take-over-topics`."""
-    if token == token_of(owner) or (owner is not None and is_same_deployment(owner, members, host)):
+def takeover_refusal(
+    prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str, *, is_strict: bool = False
+) -> str:
+    """Return why this cluster may not take over used topics, or "" if it may.
+
+    `token` is `--take-over-topics`. With `is_strict`, matching addresses are not sufficient.
+    """
+    is_matching = owner is not None and is_same_deployment(owner, members, host)
+    if token == token_of(owner) or (is_matching and not is_strict):
         return ""
+    strict = " Its addresses match this cluster's, but --strict-takeover is set." if is_matching else ""
     outdated = f" The given --take-over-topics {token} does not name the current owner." if token else ""
     return (
-        f"{_owner_text(prefix, owner)}.{outdated} Give this cluster a different --prefix. To run the other cluster's "
+        f"{_owner_text(prefix, owner)}.{strict}{outdated} Give this cluster a different --prefix. To run the other cluster's "
         f"tasks here instead, stop it permanently and start every node with --take-over-topics {token_of(owner)}"
     )
 

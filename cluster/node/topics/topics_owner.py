@@ -29,6 +29,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
 from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
+from quorate.cluster.node.topics.restore_marker import is_takeover_strict, remove_marker
 from quorate.cluster.node.topics.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
@@ -46,6 +47,7 @@ LEDGER_IDENTITY_VALUES = (IDENTITY, LOST)
 IDENTITY_BITS = 61  # both expiry times are at least 2**61 ms, so the bindings never expire
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 RETRY_S = 0.2
+VOTERS_POLL_S = 1.0  # how often a non-voting node looks whether the voters have taken over the topics
 WRITE_TIMEOUT_S = 10.0
 
 _log = logging.getLogger(__name__)
@@ -108,6 +110,7 @@ class TopicOwnership:
         self._on_owned, self._on_caught_up = on_owned, on_caught_up
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
+        self._has_logged_wait = False
         self.is_confirmed = threading.Event()
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
@@ -124,6 +127,7 @@ class TopicOwnership:
         if not self._retry_until_true(self._establish_ownership, RETRY_S):
             return
         self.is_rebuilding = False
+        remove_marker(self._settings.data_dir)
         self._heartbeat.start()
         self._on_owned()
         if self._retry_until_true(self._has_caught_up, RETRY_S):
@@ -234,9 +238,11 @@ class TopicOwnership:
         Raises `ForeignTopics` if the takeover is not allowed, or if the previous owner is still running.
         """
         settings, members = self._settings, self._ledger.members()
-        refusal = takeover_refusal(
-            settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics
-        )
+        facts = (settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics)
+        refusal = takeover_refusal(*facts, is_strict=is_takeover_strict(settings))
+        if refusal and settings.listen not in members and not takeover_refusal(*facts):
+            self._await_voters()  # only a voter's data directory shows whether the ledger was restored
+            return
         if not refusal and self._owner_topic.is_in_use(RUNNING_S):
             refusal = owner_is_running(settings.prefix, owner)  # builds the error message
         if self._owner_topic.read() != owner:
@@ -256,6 +262,13 @@ class TopicOwnership:
             binding = self._ledger.bind(LOST, highest_lost_key, 1 << IDENTITY_BITS)
             self._ledger.confirm(LOST, binding.key)
         self._write_owner(cluster, settings.name, loss.at_ms, owner, loss)
+
+    def _await_voters(self) -> None:
+        """Pause on a non-voting node that leaves the takeover to the voters."""
+        if not self._has_logged_wait:
+            self._has_logged_wait = True
+            _log.info("waits_for_takeover topic=%s: a voter must take over the topics first", self._owner_topic.topic)
+        self._thread.stopping.wait(VOTERS_POLL_S)
 
     def _follow_membership(self) -> None:
         """On the leader, record the current nodes, and add partitions if there are more voters."""

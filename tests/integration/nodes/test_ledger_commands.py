@@ -12,8 +12,8 @@ import psutil
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
-from tests.integration.topics.test_topics_owner import HANDLERS, WITHIN_S, until_there
+from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
+from tests.integration.topics.test_topics_owner import HANDLERS, WITHIN_S, quorate, until_there
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -93,6 +93,43 @@ def test_after_a_restore_an_ordered_task_does_not_wait_for_a_finished_predecesso
         with Client(node["api"], timeout_s=WITHIN_S) as client:
             client.resume("handler:step")
             client.wait([unknown_to_backup], WITHIN_S)
+    finally:
+        cluster.down()
+
+
+def test_with_strict_takeover_only_a_restored_cluster_gets_its_topics_back(
+    kafka: str, topic_prefix: str, tmp_path: Path
+) -> None:
+    strict = {"QUORATE_STRICT_TAKEOVER": "1"}
+    cluster = LocalCluster(
+        tmp_path / "cluster", 3, HANDLERS, kafka=kafka, prefix=topic_prefix, environment=lambda _: strict
+    )
+    first, *others = nodes = cluster.up()["nodes"]
+    api = ",".join(node["api"] for node in nodes)
+
+    def lose_all_disks() -> None:
+        cluster.down()
+        for node in nodes:
+            shutil.rmtree(node["data_dir"])
+
+    try:
+        # Given a backup from the last survivor
+        for node in others:
+            cluster.kill(node["name"])
+        saved = ledger("save", tmp_path, "--api", api)
+        assert saved.returncode == 0, saved.stderr
+        lose_all_disks()
+        with pytest.raises(LocalClusterError, match="--strict-takeover is set"):
+            cluster.up()
+        lose_all_disks()
+        # When all nodes start together after a restore
+        restored = ledger("restore", tmp_path, "--data-dir", first["data_dir"], "--listen", first["peer"], "--yes")
+        assert restored.returncode == 0, restored.stderr
+        cluster.up()
+        # Then
+        promoted = quorate("member", "promote", *(node["peer"] for node in others), "--api", api)
+        assert promoted.stdout.startswith("3 voters"), promoted.stderr
+        assert not (Path(first["data_dir"]) / "restored").exists()
     finally:
         cluster.down()
 

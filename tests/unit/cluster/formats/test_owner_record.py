@@ -79,3 +79,9 @@ def test_a_token_does_not_work_again_after_the_owner_has_taken_its_topics_back()
 def test_a_queued_task_is_never_taken_for_one_that_had_ended(ranges_max: int, ended: list[int]) -> None:
     loss = LedgerLoss(5, 11, covering_ranges([2, 3, 5, 9], ranges_max))
     assert [key for key in range(1, 14) if loss.had_ended(key)] == ended
+
+
+def test_a_strict_takeover_needs_the_token_even_at_the_same_addresses() -> None:
+    facts = ("shop", PRODUCTION, PRODUCTION.nodes, PRODUCTION.host)
+    assert takeover_refusal(*facts, "") == takeover_refusal(*facts, token_of(PRODUCTION), is_strict=True) == ""
+    assert "--strict-takeover is set" in takeover_refusal(*facts, "", is_strict=True)
