@@ -67,7 +67,9 @@ class PageAccess:
     ) -> Visitor | Refusal:
         """Admit or refuse a request that needs the role `needed`, from the client at `address`."""
         visitor = (
-            self.authenticate(_token(headers)) if self._callers else self._anonymous(headers, address, http_version)
+            self.authenticate(self._token(headers))
+            if self._callers
+            else self._anonymous(headers, address, http_version)
         )
         if isinstance(visitor, Refusal) or needed <= Role.READ:
             return visitor
@@ -94,6 +96,12 @@ class PageAccess:
             return Refusal(status=401, why=why)
         return Visitor(name=caller.name, role=caller.role, token=token)
 
+    def _token(self, headers: Mapping[str, str]) -> str:
+        """Return the bearer token, or the cookie's if the bearer token is unknown, such as that of an SSO proxy."""
+        scheme, _, token = headers.get("authorization", "").partition(" ")
+        bearer = token.strip() if scheme.lower() == BEARER_SCHEME else ""
+        return bearer if caller_of(bearer, self._callers) is not None else _cookie_token(headers) or bearer
+
     def _anonymous(self, headers: Mapping[str, str], address: str, http_version: str) -> Visitor | Refusal:
         """Decide about a request when no tokens are configured."""
         # Refuse an unknown host name even with proxy headers, because a DNS rebinding attack can send those too.
@@ -114,11 +122,8 @@ def is_https(scheme: str, headers: Mapping[str, str]) -> bool:
     return "https" in (scheme, headers.get("origin", "").partition(":")[0], headers.get("x-forwarded-proto"))
 
 
-def _token(headers: Mapping[str, str]) -> str:
-    """Return the bearer token, or else the token in the cookie, or ""."""
-    scheme, _, token = headers.get("authorization", "").partition(" ")
-    if scheme.lower() == BEARER_SCHEME:
-        return token.strip()
+def _cookie_token(headers: Mapping[str, str]) -> str:
+    """Return the token in the login cookie, or ""."""
     # If several cookies have this name, use the one with the longest path. Browsers send that one first, but the parser
     # keeps the last, so the order is reversed.
     cookies = reversed(headers.get("cookie", "").split(";"))

@@ -32,6 +32,13 @@ def test_a_token_counts_from_a_cookie_or_as_bearer() -> None:
     assert GUARDED.admit({"cookie": f"other=1; quorate_token={READER}"}, HERE) == wall
 
 
+def test_the_cookie_counts_unless_the_bearer_token_is_known() -> None:
+    wall = Visitor(name="wall", role=Role.READ, token=READER)
+    cookie = {"cookie": f"quorate_token={READER}"}
+    assert GUARDED.admit({"authorization": "Bearer of.a.proxy", **cookie}, HERE) == wall
+    assert status(GUARDED.admit({"authorization": f"Bearer {ADMIN}", **cookie}, HERE, Role.OPERATE)) == 200
+
+
 def test_who_may_read_may_not_act() -> None:
     refused = GUARDED.admit({"authorization": f"Bearer {READER}"}, HERE, Role.OPERATE)
     assert isinstance(refused, Refusal)
