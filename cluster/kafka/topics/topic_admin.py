@@ -25,6 +25,7 @@ from quorate.cluster.kafka.access.clients import new_admin, reading
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
+from quorate.cluster.kafka.topics.expected_brokers import expected_brokers
 from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, TIMESTAMP_TYPE, is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -60,7 +61,7 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
     missing = [topic for topic in topics if topic not in metadata.topics]
     if not missing:
         return
-    brokers = _await_brokers(kafka, admin, len(metadata.brokers), missing[0])
+    brokers = _await_brokers(kafka, admin, metadata, missing[0])
     to_create = {topic: new_topic(topic, brokers, nodes) for topic in missing}
     reasons: dict[str, list[str]] = {}
     while to_create:
@@ -101,19 +102,24 @@ def _creation_error(future: Future[Any], timeout_s: float) -> KafkaError | None:
     return None if error is None or error.args[0].code() == KafkaError.TOPIC_ALREADY_EXISTS else error.args[0]
 
 
-def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, count: int, topic: str) -> int:
-    """Wait briefly for the configured brokers, and return how many are up.
+def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, metadata: Any, topic: str) -> int:
+    """Wait briefly for the brokers that are configured or known to Kafka, and return how many are up.
 
     Kafka lists only running brokers, and a topic that is created while only one is up keeps a single replica forever.
     """
-    configured = len(KafkaAccess.of(kafka).addresses.split(","))
+    count, configured = len(metadata.brokers), len(KafkaAccess.of(kafka).addresses.split(","))
+    expected = configured
+    if max(count, configured) < REPLICAS_MAX:  # one bootstrap address may stand for many brokers
+        expected = max(configured, expected_brokers(admin, metadata))
     deadline = time.monotonic() + BROKERS_WITHIN_S
-    while count < min(configured, REPLICAS_MAX):
+    while count < min(expected, REPLICAS_MAX):
         if time.monotonic() >= deadline:
             _log.warning(
-                "topics_get_few_copies brokers=%d named=%d: no more brokers are available, so new topics get fewer replicas",
+                "topics_get_few_copies brokers=%d named=%d expected=%d: no more brokers are available, so new topics "
+                "get fewer replicas",
                 count,
                 configured,
+                expected,
             )
             break
         time.sleep(METADATA_POLL_S)

@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300
 
 TASKS = 3_000
 WITHIN_S = 120.0
-OF_THREE = {"offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3"}
+OF_THREE = {f"{name}.replication.factor": "3" for name in ("default", "offsets.topic", "transaction.state.log")}
 
 
 class Trio:
@@ -55,7 +55,7 @@ def test_topics_get_three_replicas_even_if_one_broker_starts_first(
 
     later = threading.Thread(target=start_others)
     later.start()
-    ensure_topics(trio.address, all_topics(topic_prefix))
+    ensure_topics(first.bootstrap, all_topics(topic_prefix))  # one bootstrap address, as with Strimzi
     later.join()
     assert {one.copies for one in survey(trio.address, topic_prefix, nodes=3)} == {3}
 
