@@ -91,3 +91,6 @@ def test_systemd_takes_the_unit(tmp_path: Path) -> None:
     ended = subprocess.run(["systemd-analyze", "verify", str(unit)], capture_output=True, text=True, check=False)
     about_it = [line for line in ended.stderr.splitlines() if "quorate.service" in line]
     assert about_it == []
+    command = ["systemd-analyze", "security", "--offline=true", "--threshold=25", str(unit)]  # an exposure of 2.5
+    rated = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert rated.returncode == 0, rated.stdout + rated.stderr
