@@ -167,6 +167,7 @@ class Executor:
         )
         self._start_lock = threading.Lock()
         self._is_started = False
+        self._is_stop_requested = False
         self._listeners: list[WorkerListener] = []
         self._remote_workers: RemoteWorkers | None = None
         self._submitted = SubmittedRuns(self._intake, self.handlers, guarantee, self._add_function, self.cancel)
@@ -195,6 +196,8 @@ class Executor:
         self._is_started = True
         self._intake.open(owner.thread)
         owner.thread.start()
+        if self._is_stop_requested:  # `stop` was called before the intake was open
+            self._stop(0.0)
         is_up = owner.is_up.wait(min(timeout_s, SLOW_START_S))
         if not is_up and timeout_s > SLOW_START_S:
             log.warning(
@@ -220,6 +223,9 @@ class Executor:
             grace_s: Seconds until the processes of running tasks are killed. The last third of this time, at most five
                 seconds, is for cleaning up: it starts with a `ShutdownInterrupt` in each handler that is still running.
         """
+        self._is_stop_requested = True
+        with contextlib.suppress(ExecutorStopped):  # ends a `start` in another thread, which holds the lock
+            self._intake.post(partial(self._owner.commands.stop, grace_s))
         with self._start_lock:
             self._is_started = True  # prevents a later start
         self._stop(grace_s)

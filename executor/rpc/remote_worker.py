@@ -135,6 +135,7 @@ class RemoteWorker:
         self._call: Any = None  # the gRPC call of the current stream
         self._received_s = 0.0  # when the last message from a node arrived
         self._was_accepted = False  # the node has answered on at least one stream
+        self._is_closed = False  # `stop` has finished waiting, so no stream may be opened
         self._stopping = threading.Event()
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="remote-worker", daemon=True)
@@ -163,20 +164,27 @@ class RemoteWorker:
                 as by `Executor.stop`.
         """
         ends_s = time.monotonic() + grace_s
-        self._stopping.set()
         with self._changed:
+            self._stopping.set()
             self._session.leave()
             self._changed.notify_all()
         self._announce_shutdown(interrupt=False)
-        is_connected = self._thread.ident is not None
-        if is_connected:
-            self._stopped.wait(grace_s - cleanup_s(grace_s))
+        self._await_reports(grace_s - cleanup_s(grace_s))
         self._announce_shutdown(interrupt=True)
-        if is_connected and not self._stopped.wait(max(0.0, ends_s - time.monotonic())):
+        self._await_reports(ends_s - time.monotonic())
+        with self._changed:
+            self._is_closed = True
             if self._call is not None:
                 self._call.cancel()
-            self._stopped.wait(1.0)
-        self._executor.stop(max(0.0, ends_s - time.monotonic()))
+        self._executor.stop(max(0.0, ends_s - time.monotonic()) if self._thread.ident is not None else 0.0)
+        self._stopped.set()  # its thread may still be waiting for a silent node
+
+    def _await_reports(self, timeout_s: float) -> None:
+        """Wait until the worker has left its node, or has nothing that it could still report to one."""
+        with self._changed:
+            self._changed.wait_for(
+                lambda: self._stopped.is_set() or not (self._session.is_accepted or self._session.has_tasks), timeout_s
+            )
 
     def _announce_shutdown(self, *, interrupt: bool) -> None:
         with self._changed:
@@ -232,20 +240,29 @@ class RemoteWorker:
         try:
             wait_min_s, wait_max_s = RECONNECT_S
             wait_s = wait_min_s
-            while self.failure is None and not self._stopping.is_set():
+            while self._should_connect():
                 started_s = time.monotonic()
                 with self._connect() as channel:
                     self._serve_stream(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
                 was_stable = time.monotonic() - started_s > wait_max_s
                 wait_s = wait_min_s if was_stable else min(wait_s * 2, wait_max_s)
-                self._stopping.wait(random.uniform(0.5, 1.0) * wait_s)
+                with self._changed:
+                    self._changed.wait_for(lambda: not self._should_connect(), random.uniform(0.5, 1.0) * wait_s)
         except ExecutorStopped:
             self.failure = self._executor.failure  # `None` if `stop` stopped it without waiting for this thread
         except Exception as error:
             _log.exception("the remote worker is stopping after an unexpected error")
             self.failure = f"the remote worker failed: {error!r}"
         finally:
-            self._stopped.set()
+            with self._changed:
+                self._stopped.set()
+                self._changed.notify_all()
+
+    def _should_connect(self) -> bool:
+        """Return whether to open another stream. A stopping worker does so only to report its tasks to their node."""
+        with self._changed:
+            can_report = self._session.has_tasks and time.monotonic() < self._received_s + STAY_S
+            return self.failure is None and not self._is_closed and (can_report or not self._stopping.is_set())
 
     def _connect(self) -> grpc.Channel:
         """Return a channel to the current node, or make another node the current one if that responds sooner."""
@@ -278,9 +295,10 @@ class RemoteWorker:
     def _serve_stream(self, stub: Any) -> None:
         """Open a stream and handle its messages until it ends."""
         with self._changed:
+            if self._is_closed:
+                return
             stream = self._stream = self._stream + 1
-            messages = self._messages(stream)
-        self._call = stub.Work(messages, metadata=self._access.headers())
+            self._call = stub.Work(self._messages(stream), metadata=self._access.headers())
         node, has_received = self._nodes[0], False
         try:
             for message in self._call:
@@ -291,7 +309,8 @@ class RemoteWorker:
             why, is_refused = error.details(), error.code() in REFUSALS
             if self._silent_stream == stream:
                 why = f"it has been silent for {SILENCE_S:g} s"
-            if not (has_received or is_refused) and (tls_problem := self._access.trouble_with(node)):
+            is_explained = has_received or is_refused or self._stopping.is_set()
+            if not is_explained and (tls_problem := self._access.trouble_with(node)):
                 # A TLS problem is permanent only if the worker has never been accepted. Otherwise it keeps retrying,
                 # because a proxy whose node is down closes the connection in the same way.
                 why, is_refused = tls_problem, not self._was_accepted
@@ -304,6 +323,7 @@ class RemoteWorker:
         finally:
             with self._changed:
                 self._stream += 1  # ends this stream's writer
+                self._session.disconnected()
                 self._changed.notify_all()
 
     def _receive(self, message: pb.ToWorker) -> None:

@@ -208,6 +208,14 @@ class WorkerSession:
         self._is_leaving = True
 
     @property
+    def is_accepted(self) -> bool:
+        """Whether the node has sent its welcome on the current stream."""
+        return self._has_welcome
+
+    def disconnected(self) -> None:
+        self._has_welcome = False
+
+    @property
     def is_over(self) -> bool:
         """Whether the stream can be closed: the worker is draining, and every task's result is acknowledged."""
         return self._is_draining and not self._unsent_results and self._results.is_empty

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import signal
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -21,8 +22,11 @@ from quorate.cluster.values.settings import QUEUES_NEED_APP, NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
 
-GRACE_S = 10.0  # how long running tasks may continue at shutdown
-POLL_S = 0.2  # polling interval for a refusal by the node; signals are noticed immediately
+if TYPE_CHECKING:
+    from quorate.executor.rpc import RemoteWorker
+
+GRACE_MAX_S = 86_400.0  # as for a node
+POLL_S = 0.2  # polling interval for the start and for a refusal by the node; signals are noticed immediately
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,6 +44,7 @@ class WorkerSettings:
     celery_app: str = option("", help_of(NodeSettings, "celery_app"))
     celery_queues: tuple[str, ...] = option((), help_of(NodeSettings, "celery_queues"))
     slots: int | None = option(None, "Maximum number of concurrent tasks. Default: two per CPU core.")
+    grace_s: float = option(10.0, help_of(NodeSettings, "grace_s"))
     name: str | None = option(None, "Name of this worker in logs and commands. Default: host name and process ID.")
     token_file: Path | None = option(
         None,
@@ -66,14 +71,15 @@ def worker(
     log: LogOption = LogForm.TEXT,
 ) -> None:
     """Run a remote worker that executes Python handlers for a node, until SIGTERM or Ctrl-C."""
+    if settings.grace_s > GRACE_MAX_S:
+        raise error_exit(f"--grace-s is {settings.grace_s:g}: use 0 to {GRACE_MAX_S:g} seconds", EXIT_REFUSED)
+    stop = StopFlag()
+    for signum in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(signum, stop.set)
     from quorate.executor.rpc import Access, RemoteWorker, read_token  # other commands start faster without it
 
     add_cwd_to_path()
     log_to_stderr(log)
-    stop = StopFlag()
-
-    for signum in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(signum, stop.set)
     if settings.celery_queues and not settings.celery_app:
         raise error_exit(QUEUES_NEED_APP, EXIT_REFUSED)
     celery = CeleryOptions(settings.celery_app, settings.celery_queues, settings.name or "")
@@ -93,17 +99,25 @@ def worker(
             task_log=log,
             worker_memory_mb=worker_memory_mb,
         )
-        remote_worker.start()
+        _run(remote_worker, settings, stop)
     except HandlerLoadError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     except ExecutorError as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
-    echo(f"worker for {settings.node} is ready")
-    try:
-        # `remote_worker.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
-        while not stop.wait(POLL_S) and not remote_worker.wait(0.0):
-            pass
-    except ExecutorError as error:
-        raise error_exit(str(error), EXIT_REFUSED) from None
-    finally:
-        remote_worker.stop(GRACE_S)
+
+
+def _run(remote_worker: RemoteWorker, settings: WorkerSettings, stop: StopFlag) -> None:
+    """Run the worker until `stop` is set. It starts in another thread, so that a signal also ends slow imports."""
+    with ThreadPoolExecutor(1, thread_name_prefix="start") as thread:
+        start = thread.submit(remote_worker.start)
+        try:
+            while not wait([start], POLL_S).done:
+                if stop.is_set:
+                    return
+            start.result()
+            echo(f"worker for {settings.node} is ready")
+            # `remote_worker.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
+            while not stop.wait(POLL_S) and not remote_worker.wait(0.0):
+                pass
+        finally:
+            remote_worker.stop(settings.grace_s)

@@ -1,0 +1,107 @@
+"""`quorate worker` behaves as a process supervisor such as Kubernetes expects."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+from typer.testing import CliRunner
+
+from quorate.cluster.cli.main import app
+from quorate.executor import Status
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file, await_that
+
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+
+HANDLERS = """
+import pathlib, threading
+from quorate.executor import handler
+
+def wait_until(name):
+    while not pathlib.Path(name).exists():
+        threading.Event().wait(0.01)
+
+pathlib.Path("importing").touch()
+wait_until("import")
+
+@handler
+def work(context):
+    pathlib.Path("started").touch()
+    while not context.stopping:
+        threading.Event().wait(0.01)
+    pathlib.Path("stopping").touch()
+    wait_until("finish")
+"""
+
+
+@contextmanager
+def running_worker(directory: Path, node: str, *options: str) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a worker whose import of its handlers lasts until the file `import` exists."""
+    (directory / "gated.py").write_text(HANDLERS)
+    command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--handlers", "gated"]
+    environment = os.environ | {"PYTHONUNBUFFERED": "1"}
+    with subprocess.Popen(
+        [*command, "--slots", "1", *options], cwd=directory, env=environment, stdout=subprocess.PIPE
+    ) as worker:
+        try:
+            yield worker
+        finally:
+            worker.kill()
+
+
+@pytest.fixture
+def harness() -> Iterator[ExecutorHarness]:
+    harness = ExecutorHarness(())
+    yield harness
+    harness.executor.stop(0.0)
+
+
+@pytest.fixture
+def silent_node() -> Iterator[str]:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        yield f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+@pytest.mark.parametrize(("grace_s", "status"), [("1h", Status.DONE), ("1.5", Status.LOST)])
+def test_a_task_can_finish_only_within_the_grace_period(
+    harness: ExecutorHarness, tmp_path: Path, grace_s: str, status: Status
+) -> None:
+    (tmp_path / "import").touch()
+    with running_worker(tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", "--grace-s", grace_s) as worker:
+        await_that(lambda: "work" in harness.executor.handlers, "the worker did not connect")
+        seq = harness.offer("work")
+        await_file(tmp_path / "started")
+        worker.terminate()
+        if status is Status.DONE:
+            await_file(tmp_path / "stopping")
+            (tmp_path / "finish").touch()
+        assert harness.outcome(seq).status is status
+        assert worker.wait(WAIT_S) == 0
+
+
+@pytest.mark.parametrize("options", [(), ("--preload",)])
+def test_sigterm_ends_an_import_that_hangs(tmp_path: Path, silent_node: str, options: tuple[str, ...]) -> None:
+    with running_worker(tmp_path, silent_node, "--grace-s", "1h", *options) as worker:
+        await_file(tmp_path / "importing")
+        worker.terminate()
+        assert worker.wait(WAIT_S) == 0
+
+
+def test_sigterm_ends_a_worker_whose_nodes_are_silent(tmp_path: Path, silent_node: str) -> None:
+    (tmp_path / "import").touch()
+    with running_worker(tmp_path, f"{silent_node},{silent_node}", "--grace-s", "1h") as worker:
+        assert worker.stdout is not None
+        assert b"is ready" in worker.stdout.readline()
+        worker.terminate()
+        assert worker.wait(WAIT_S) == 0
+
+
+def test_the_grace_period_has_the_range_of_a_node() -> None:
+    refused = CliRunner().invoke(app, ["worker", "--node", "127.0.0.1:1", "--grace-s", "3d"])
+    assert "--grace-s is 259200: use 0 to 86400 seconds" in refused.stderr
