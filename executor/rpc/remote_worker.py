@@ -135,6 +135,7 @@ class RemoteWorker:
         self._call: Any = None  # the gRPC call of the current stream
         self._received_s = 0.0  # when the last message from a node arrived
         self._was_accepted = False  # the node has answered on at least one stream
+        self._why_disconnected = "it is starting"
         self._is_closed = False  # `stop` has finished waiting, so no stream may be opened
         self._stopping = threading.Event()
         self._stopped = threading.Event()
@@ -154,6 +155,7 @@ class RemoteWorker:
                 f"a remote worker cannot run batch handlers ({', '.join(batched)}); move them to a module that a node "
                 "loads, for example a non-voting node on this machine"
             )
+        self._why_disconnected = "it is not connected: no node has responded yet"
         self._thread.start()
 
     def stop(self, grace_s: float = 10.0) -> None:
@@ -209,6 +211,19 @@ class RemoteWorker:
         if self.failure is not None:
             raise ExecutorError(self.failure)
         return has_ended
+
+    def why_not_ready(self) -> str:
+        """Report whether a node has accepted this worker.
+
+        Returns:
+            The reason why the worker gets no tasks, or an empty string if it is ready.
+        """
+        with self._changed:
+            if self.failure is not None:
+                return f"it failed: {self.failure}"
+            if self._stopping.is_set():
+                return "it is stopping"
+            return "" if self._session.is_accepted else self._why_disconnected
 
     def __enter__(self) -> Self:
         self.start()
@@ -300,6 +315,7 @@ class RemoteWorker:
             stream = self._stream = self._stream + 1
             self._call = stub.Work(self._messages(stream), metadata=self._access.headers())
         node, has_received = self._nodes[0], False
+        why = "the stream has ended"
         try:
             for message in self._call:
                 has_received = self._was_accepted = True
@@ -324,6 +340,7 @@ class RemoteWorker:
             with self._changed:
                 self._stream += 1  # ends this stream's writer
                 self._session.disconnected()
+                self._why_disconnected = f"it is not connected: node {node}: {why}"
                 self._changed.notify_all()
 
     def _receive(self, message: pb.ToWorker) -> None:

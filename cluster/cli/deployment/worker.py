@@ -18,6 +18,7 @@ from quorate.cluster.cli.terminal import echo
 from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
 from quorate.cluster.values.definition import about, help_of, option
+from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import QUEUES_NEED_APP, NodeSettings
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
@@ -45,6 +46,7 @@ class WorkerSettings:
     celery_queues: tuple[str, ...] = option((), help_of(NodeSettings, "celery_queues"))
     slots: int | None = option(None, "Maximum number of concurrent tasks. Default: two per CPU core.")
     grace_s: float = option(10.0, help_of(NodeSettings, "grace_s"))
+    probes: str = option("", "HOST:PORT of the HTTP server for the /livez and /readyz health checks. Default: none.")
     name: str | None = option(None, "Name of this worker in logs and commands. Default: host name and process ID.")
     token_file: Path | None = option(
         None,
@@ -76,7 +78,9 @@ def worker(
     stop = StopFlag()
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, stop.set)
-    from quorate.executor.rpc import Access, RemoteWorker, read_token  # other commands start faster without it
+    # Other commands start faster without these imports.
+    from quorate.cluster.server.probes import serving_probes
+    from quorate.executor.rpc import Access, RemoteWorker, read_token
 
     add_cwd_to_path()
     log_to_stderr(log)
@@ -99,10 +103,11 @@ def worker(
             task_log=log,
             worker_memory_mb=worker_memory_mb,
         )
-        _run(remote_worker, settings, stop)
+        with serving_probes(settings.probes, remote_worker.why_not_ready):
+            _run(remote_worker, settings, stop)
     except HandlerLoadError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
-    except ExecutorError as error:
+    except (ExecutorError, SettingsError) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
 
 

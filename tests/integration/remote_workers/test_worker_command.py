@@ -7,13 +7,17 @@ import socket
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
+from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.server.probes import serving_probes
+from quorate.cluster.values.errors import SettingsError
 from quorate.executor import Status
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file, await_that
 
@@ -105,3 +109,36 @@ def test_sigterm_ends_a_worker_whose_nodes_are_silent(tmp_path: Path, silent_nod
 def test_the_grace_period_has_the_range_of_a_node() -> None:
     refused = CliRunner().invoke(app, ["worker", "--node", "127.0.0.1:1", "--grace-s", "3d"])
     assert "--grace-s is 259200: use 0 to 86400 seconds" in refused.stderr
+
+
+def get(port: int, path: str) -> tuple[int, str]:
+    with closing(HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.read().decode().strip()
+
+
+def test_the_probes_follow_the_life_of_a_worker(harness: ExecutorHarness, tmp_path: Path) -> None:
+    node, probes = free_ports(2)
+    with running_worker(tmp_path, f"127.0.0.1:{node}", "--probes", f"[::]:{probes}", "--grace-s", "1h") as worker:
+        await_file(tmp_path / "importing")
+        assert get(probes, "/livez") == (200, "ok")
+        assert get(probes, "/readyz") == (503, "it is starting")
+        assert get(probes, "/metrics")[0] == 404
+        (tmp_path / "import").touch()
+        await_that(lambda: f"not connected: node 127.0.0.1:{node}" in get(probes, "/readyz")[1], "no reason is given")
+        harness.executor.listen(f"127.0.0.1:{node}")
+        await_that(lambda: get(probes, "/readyz") == (200, "ok"), "the worker did not become ready")
+        harness.offer("work")
+        await_file(tmp_path / "started")
+        worker.terminate()
+        await_file(tmp_path / "stopping")
+        assert get(probes, "/readyz") == (503, "it is stopping")
+        (tmp_path / "finish").touch()
+        assert worker.wait(WAIT_S) == 0
+
+
+def test_an_unusable_address_for_the_probes_is_refused(silent_node: str) -> None:
+    for address, why in (("nonsense", "expected host:port"), ("127.0.0.1:70000", "expected"), (silent_node, "bound")):
+        with pytest.raises(SettingsError, match=why), serving_probes(address, str):
+            pass
