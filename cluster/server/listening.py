@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import socket
 
+PORT_MAX = 65_535
+
 
 def listen(address: str) -> socket.socket:
     """Listen on `host:port`, or raise `OSError`. `[::]` means IPv4 and IPv6, or IPv4 alone if the kernel lacks IPv6."""
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
+    if not 0 <= int(port) <= PORT_MAX:  # `create_server` would raise the same, but leak its socket
+        raise OverflowError(f"the port must be 0 to {PORT_MAX}")
     if host != "::":
         found = socket.getaddrinfo(host, int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
         family, _, _, _, local = min(found, key=lambda one: one[0] != socket.AF_INET)  # IPv4, if the name has both
