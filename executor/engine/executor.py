@@ -102,6 +102,7 @@ class Executor:
 
     Attributes:
         handlers: Declarations of the loaded handlers, by name. Do not modify this dictionary.
+        is_drained: Set this while you offer no tasks, so that remote workers with `spread` choose another executor.
 
     Raises:
         ExecutorError: The operating system is not Linux, or `workers` or a memory limit is less than 1.
@@ -137,6 +138,7 @@ class Executor:
                 raise ExecutorError(f"{name} is {megabytes}; give at least 1, or None for no limit")
         cores = gauges.cores()
         self.handlers: dict[str, Handler] = {}
+        self.is_drained = False
         self._limits = Limits() if limits is None else limits
         self._on_outcomes, self._on_done, self._on_run_times = on_outcomes, on_done, on_run_times
         self._intake = Intake()
@@ -523,7 +525,7 @@ class Executor:
         workers = self._intake.call(self._ensure_remote_workers)
         workers.return_s = return_s or workers.return_s
         workers.admit = admit or workers.admit
-        portal = OwnerThreadPortal(self._intake, workers)
+        portal = OwnerThreadPortal(self._intake, workers, lambda: self.is_drained)
         listener = WorkerListener(portal, address, access or Access(), insecure=insecure)
         port = listener.start()
         self._listeners.append(listener)
@@ -536,7 +538,7 @@ class Executor:
         if self._remote_workers is None:
             owner = self._owner
             self._remote_workers = RemoteWorkers(
-                owner.versions, owner.sources, owner.scheduler, owner.dispatch, owner.supervisor
+                owner.versions, owner.sources, owner.scheduler, owner.dispatch, owner.supervisor, owner.commands
             )
             owner.on_tick = self._remote_workers.tick
         return self._remote_workers

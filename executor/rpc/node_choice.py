@@ -1,21 +1,111 @@
-"""Finds a node that responds, for a remote worker that has the addresses of several."""
+"""Connects a remote worker to one of its nodes: the first that responds, or the one with the fewest workers."""
 
 from __future__ import annotations
 
+import logging
 import queue
+import random
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import ExitStack, suppress
 from typing import Any
 
 import grpc
 
-from quorate.executor.running.remote_workers.grpc_options import CONNECT_TIMEOUT_MS
+from quorate.executor.errors import ExecutorError
+from quorate.executor.handlers.declaration import Handler
+from quorate.executor.rpc import workers_pb2 as pb
+from quorate.executor.rpc import workers_pb2_grpc
+from quorate.executor.rpc.spreading import NodeLoad, least_loaded
+from quorate.executor.running.remote_workers.access import Access
+from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS, CONNECT_TIMEOUT_MS
+from quorate.executor.running.system.loopback import is_loopback
 
 HEAD_START_S = 0.25
+LATE_COUNT_S = 0.4  # how long the other nodes get to send their counts after the first one
 # Nodes do not serve this method to workers. Their refusal is the response.
 PROBE = "/grpc.health.v1.Health/Check"
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
+# An older node lacks the method, and a node that rejects the token says so again when the worker joins it.
+NO_COUNT = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.UNAUTHENTICATED)
+
+_log = logging.getLogger(__name__)
+
+
+class NodeList:
+    """The comma-separated addresses in `node`, of which one is current. The arguments are those of `RemoteWorker`."""
+
+    def __init__(self, node: str, access: Access, *, insecure: bool, spread: bool) -> None:
+        self._nodes = [address.strip() for address in node.split(",") if address.strip()]  # the current node is first
+        if not self._nodes:
+            raise ExecutorError("the worker has no node: give the host:port of a node's --workers-listen")
+        self.spreads = spread and len(self._nodes) > 1
+        self._access = access
+        self._credentials = access.client()
+        if access.token and self._credentials is None and not all(map(is_loopback, self._nodes)) and not insecure:
+            raise ExecutorError(
+                f"the token would be sent to {node} unencrypted; configure certificates for the node, and specify the "
+                "cluster's ca.crt"
+            )
+
+    @property
+    def current(self) -> str:
+        return self._nodes[0]
+
+    def rotate(self, index: int = 1) -> None:
+        """Make the node at `index` the current one."""
+        self._nodes = self._nodes[index:] + self._nodes[:index]
+
+    def connect(self, handlers: Iterable[Handler], stay_s: float | None) -> grpc.Channel:
+        """Choose the current node, and return a channel to it. If no node responds, the channel's error says why.
+
+        `stay_s` is how long only the current node is tried, because it has the worker's tasks, or `None` without tasks.
+        """
+        needs_probe = len(self._nodes) > 1 and (stay_s is not None or not self.spreads)
+        if needs_probe and (found := first_to_respond(self._nodes, self._open_channel, stay_s or 0.0)):
+            index, channel = found
+            if index == 0:
+                return channel
+            if not self.spreads:
+                _log.warning("node %s does not respond; using %s", self.current, self._nodes[index])
+                self.rotate(index)
+                return channel
+            channel.close()
+        if self.spreads and (loads := self.loads(handlers)):
+            self.rotate(self._nodes.index(least_loaded(loads, random.Random())))
+        return self._open_channel(self.current)
+
+    def loads(self, handlers: Iterable[Handler]) -> dict[str, NodeLoad]:
+        """Ask all nodes concurrently for their workers with these handlers. Silent and stopping nodes are left out."""
+        request = pb.WorkerCountRequest(handlers=[pb.HandlerTerms(name=h.name, version=h.version) for h in handlers])
+        timeout_s = CONNECT_TIMEOUT_MS / 1000
+        ended: queue.Queue[Any] = queue.Queue()
+        node_of: dict[Any, str] = {}  # by call
+        loads: dict[str, NodeLoad] = {}
+        with ExitStack() as channels, suppress(queue.Empty):
+            for node in self._nodes:
+                stub = workers_pb2_grpc.WorkersStub(channels.enter_context(self._open_channel(node)))  # type: ignore[no-untyped-call]
+                call = stub.CountWorkers.future(request, timeout=timeout_s, metadata=self._access.headers())
+                node_of[call] = node
+                call.add_done_callback(ended.put)
+            deadline = time.monotonic() + timeout_s
+            for _ in node_of:
+                call = ended.get(timeout=max(0.0, deadline - time.monotonic()))
+                if call.code() is grpc.StatusCode.OK:
+                    count = call.result()
+                    loads[node_of[call]] = NodeLoad(workers=count.workers, is_drained=count.is_drained)
+                elif call.code() in NO_COUNT:
+                    loads[node_of[call]] = NodeLoad()
+                if loads:
+                    deadline = min(deadline, time.monotonic() + LATE_COUNT_S)
+        return loads
+
+    def _open_channel(self, node: str) -> grpc.Channel:
+        with suppress(ExecutorError):  # if the files are unusable, as during a renewal, keep the previous credentials
+            self._credentials = self._access.client()
+        if self._credentials is None:
+            return grpc.insecure_channel(node, options=CLIENT_OPTIONS)
+        return grpc.secure_channel(node, self._credentials, options=(*CLIENT_OPTIONS, *self._access.options()))
 
 
 def first_to_respond(

@@ -5,7 +5,7 @@ capture. A crashing handler fails only its own task. A task that must not run tw
 keeps renewing. If the node is silent for too long, the lease expires and the processes that run such tasks are ended.
 
 Three threads are involved. The executor's thread delivers outcomes, a gRPC thread sends the messages that `_messages`
-yields, and the thread named `remote-worker` reads messages and reconnects.
+yields, and the thread named `remote-worker` reads messages and reconnects. `spread` adds a fourth.
 
 `WorkerSession` decides which messages to send and what the node's messages mean. This module does the I/O.
 """
@@ -29,7 +29,8 @@ from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadE
 from quorate.executor.handlers.source import Source
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc import workers_pb2_grpc
-from quorate.executor.rpc.node_choice import first_to_respond
+from quorate.executor.rpc.node_choice import NodeList
+from quorate.executor.rpc.spreading import should_move
 from quorate.executor.rpc.worker_session import (
     AnnounceShutdown,
     HoldLease,
@@ -39,13 +40,12 @@ from quorate.executor.rpc.worker_session import (
     WorkerSession,
 )
 from quorate.executor.running.remote_workers.access import Access
-from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS
 from quorate.executor.running.remote_workers.remote_session import SILENCE_S
 from quorate.executor.running.system import gauges
-from quorate.executor.running.system.loopback import is_loopback
 from quorate.executor.values.task import LogForm, Outcome, Progress
 
 RECONNECT_S = (0.1, 5.0)  # bounds of the exponential backoff, before jitter
+REBALANCE_S = (15.0, 45.0)  # bounds of the interval at which a worker with `spread` compares its nodes
 KILL_AFTER_S = 5.0  # for a task that ignores its interrupt
 # How long after its node's last message a worker with tasks tries only that node. Moving to another one stops the tasks.
 STAY_S = 8.0
@@ -84,6 +84,8 @@ class RemoteWorker:
         insecure: Allow sending the token without TLS to an address other than loopback.
         task_log: Format in which handler output is also written to stderr, as for `Executor`.
         worker_memory_mb: Memory limit of each worker process, as for `Executor`.
+        spread: Serve the node that has the fewest workers with the same handlers, instead of the first. The worker also
+            moves between tasks if its node has at least two more than another.
 
     Attributes:
         failure: Why the worker has stopped, if the node rejected it or it failed. Otherwise `None`.
@@ -105,18 +107,11 @@ class RemoteWorker:
         insecure: bool = False,
         task_log: LogForm | None = None,
         worker_memory_mb: int | None = None,
+        spread: bool = False,
     ) -> None:
         self.failure: str | None = None
-        self._nodes = [address.strip() for address in node.split(",") if address.strip()]  # the current node is first
-        if not self._nodes:
-            raise ExecutorError("the worker has no node: give the host:port of a node's --workers-listen")
         self._access = access or Access()
-        self._credentials = self._access.client()
-        if self._access.token and self._credentials is None and not all(map(is_loopback, self._nodes)) and not insecure:
-            raise ExecutorError(
-                f"the token would be sent to {node} unencrypted; configure certificates for the node, and specify the "
-                "cluster's ca.crt"
-            )
+        self._nodes = NodeList(node, self._access, insecure=insecure, spread=spread)
         slots = slots or max(SLOTS_MIN, 2 * gauges.cores())
         self._executor = Executor(
             modules,
@@ -157,6 +152,8 @@ class RemoteWorker:
             )
         self._why_disconnected = "it is not connected: no node has responded yet"
         self._thread.start()
+        if self._nodes.spreads:
+            threading.Thread(target=self._rebalance, name="rebalance", daemon=True).start()
 
     def stop(self, grace_s: float = 10.0) -> None:
         """Shut down gracefully. The worker accepts no more tasks, and the node reassigns those that do not finish.
@@ -280,32 +277,19 @@ class RemoteWorker:
             return self.failure is None and not self._is_closed and (can_report or not self._stopping.is_set())
 
     def _connect(self) -> grpc.Channel:
-        """Return a channel to the current node, or make another node the current one if that responds sooner."""
-        if len(self._nodes) > 1:
+        with self._changed:
+            stay_s = self._received_s + STAY_S - time.monotonic() if self._session.has_tasks else None
+        return self._nodes.connect(self._executor.handlers.values(), stay_s)
+
+    def _rebalance(self) -> None:
+        """Compare the nodes at random intervals, and request a move while the current one has too many workers."""
+        while not self._stopped.wait(random.uniform(*REBALANCE_S)):
+            stream = self._stream
+            is_crowded = should_move(self._nodes.current, self._nodes.loads(self._executor.handlers.values()))
             with self._changed:
-                has_tasks = self._session.has_tasks
-            head_start_s = self._received_s + STAY_S - time.monotonic() if has_tasks else 0.0
-            if found := first_to_respond(self._nodes, self._open_channel, head_start_s):
-                index, channel = found
-                if index:
-                    _log.warning("node %s does not respond; using %s", self._nodes[0], self._nodes[index])
-                self._rotate(index)
-                return channel
-        return self._open_channel(self._nodes[0])  # if no node responds, the stream's error says why
-
-    def _rotate(self, index: int) -> None:
-        self._nodes = self._nodes[index:] + self._nodes[:index]
-
-    def _open_channel(self, node: str) -> grpc.Channel:
-        if (credentials := self._reload_credentials()) is None:
-            return grpc.insecure_channel(node, options=CLIENT_OPTIONS)
-        return grpc.secure_channel(node, credentials, options=(*CLIENT_OPTIONS, *self._access.options()))
-
-    def _reload_credentials(self) -> grpc.ChannelCredentials | None:
-        """Reload the credentials. If the files are unusable, as during a renewal, keep the previous ones."""
-        with contextlib.suppress(ExecutorError):
-            self._credentials = self._access.client()
-        return self._credentials
+                if stream == self._stream:
+                    self._session.wants_to_move = is_crowded
+                    self._changed.notify_all()
 
     def _serve_stream(self, stub: Any) -> None:
         """Open a stream and handle its messages until it ends."""
@@ -314,7 +298,7 @@ class RemoteWorker:
                 return
             stream = self._stream = self._stream + 1
             self._call = stub.Work(self._messages(stream), metadata=self._access.headers())
-        node, has_received = self._nodes[0], False
+        node, has_received = self._nodes.current, False
         why = "the stream has ended"
         try:
             for message in self._call:
@@ -332,10 +316,13 @@ class RemoteWorker:
                 why, is_refused = tls_problem, not self._was_accepted
             if is_refused:
                 self.failure = f"cannot join node {node}: {why}"
+            elif self._session.is_over:
+                why = "the worker has left it"
+                _log.info("left node %s", node)
             elif not self._stopping.is_set():
                 _log.warning("node %s: %s; reconnecting", node, why)
             if not has_received:
-                self._rotate(1)
+                self._nodes.rotate()
         finally:
             with self._changed:
                 self._stream += 1  # ends this stream's writer

@@ -78,6 +78,9 @@ class WorkerSession:
 
     Each task has two IDs. Messages use its `number`, which the node assigns and which is unique only within a session.
     The worker's own executor uses its `seq`, which is never reused. Heartbeats are numbered separately.
+
+    Attributes:
+        wants_to_move: Set this to leave the node as soon as no task is unfinished. A new stream clears it.
     """
 
     def __init__(self, name: str, slots: int) -> None:
@@ -94,6 +97,7 @@ class WorkerSession:
         self._acknowledged_s = 0.0  # when the last acknowledged heartbeat was sent
         self._last_beat_number = 0
         self._next_beat_s = 0.0
+        self.wants_to_move = False
         self._is_leaving = self._is_leaving_sent = False
         self._has_welcome = self._is_draining = False
 
@@ -104,7 +108,7 @@ class WorkerSession:
         self._beat_sent_s = {0: now}
         self._acknowledged_s = self._next_beat_s = now
         self._last_beat_number = 0
-        self._is_leaving_sent = self._has_welcome = self._is_draining = False
+        self._is_leaving_sent = self._has_welcome = self._is_draining = self.wants_to_move = False
         declared = [(each, [one for one in each.limits if one.name == WORKER_CONCURRENCY]) for each in handlers]
         hello = pb.WorkerHello(
             protocol=PROTOCOL,
@@ -275,10 +279,14 @@ class WorkerSession:
             progress = pb.TaskProgress(number=number, done=report.done, total=report.total, note=report.note)
             messages.append(pb.FromWorker(progress=progress))
         self._progress.clear()
-        if self._is_leaving and not self._is_leaving_sent:
+        if self._is_leaving_due:
             self._is_leaving_sent = True
             messages.append(pb.FromWorker(leaving=pb.Leaving()))
         return messages
+
+    @property
+    def _is_leaving_due(self) -> bool:
+        return not self._is_leaving_sent and (self._is_leaving or (self.wants_to_move and not self._number_by_seq))
 
     def _take_results(self) -> list[pb.TaskEnd]:
         """Remove and return the results for one message. The last of them may take it past `MESSAGE_RESULT_BYTES`."""
@@ -294,12 +302,7 @@ class WorkerSession:
 
     def wait_s(self, now: float) -> float:
         """Return the seconds until the next message is due, unless another event happens first."""
-        has_pending = (
-            self._to_resend
-            or self._unsent_results
-            or self._progress
-            or (self._is_leaving and not self._is_leaving_sent)
-        )
+        has_pending = self._to_resend or self._unsent_results or self._progress or self._is_leaving_due
         if has_pending and self._has_welcome:
             return 0.0
         return max(0.0, self._next_beat_s - now)

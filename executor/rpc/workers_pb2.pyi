@@ -7,6 +7,20 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class WorkerCountRequest(_message.Message):
+    __slots__ = ("handlers",)
+    HANDLERS_FIELD_NUMBER: _ClassVar[int]
+    handlers: _containers.RepeatedCompositeFieldContainer[HandlerTerms]
+    def __init__(self, handlers: _Optional[_Iterable[_Union[HandlerTerms, _Mapping]]] = ...) -> None: ...
+
+class WorkerCount(_message.Message):
+    __slots__ = ("workers", "is_drained")
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    IS_DRAINED_FIELD_NUMBER: _ClassVar[int]
+    workers: int
+    is_drained: bool
+    def __init__(self, workers: _Optional[int] = ..., is_drained: _Optional[bool] = ...) -> None: ...
+
 class FromWorker(_message.Message):
     __slots__ = ("hello", "ended", "beat", "progress", "leaving", "cost")
     HELLO_FIELD_NUMBER: _ClassVar[int]

@@ -20,6 +20,11 @@ class WorkersStub:
                 request_serializer=executor_dot_rpc_dot_workers__pb2.FromWorker.SerializeToString,
                 response_deserializer=executor_dot_rpc_dot_workers__pb2.ToWorker.FromString,
                 _registered_method=True)
+        self.CountWorkers = channel.unary_unary(
+                '/quorate.v1.Workers/CountWorkers',
+                request_serializer=executor_dot_rpc_dot_workers__pb2.WorkerCountRequest.SerializeToString,
+                response_deserializer=executor_dot_rpc_dot_workers__pb2.WorkerCount.FromString,
+                _registered_method=True)
 
 
 class WorkersServicer:
@@ -31,6 +36,14 @@ class WorkersServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CountWorkers(self, request, context):
+        """Optional, for a worker that chooses among several nodes. It is authenticated like `Work`. A node that is shutting
+        down returns UNAVAILABLE, and an older node returns UNIMPLEMENTED.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_WorkersServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -38,6 +51,11 @@ def add_WorkersServicer_to_server(servicer, server):
                     servicer.Work,
                     request_deserializer=executor_dot_rpc_dot_workers__pb2.FromWorker.FromString,
                     response_serializer=executor_dot_rpc_dot_workers__pb2.ToWorker.SerializeToString,
+            ),
+            'CountWorkers': grpc.unary_unary_rpc_method_handler(
+                    servicer.CountWorkers,
+                    request_deserializer=executor_dot_rpc_dot_workers__pb2.WorkerCountRequest.FromString,
+                    response_serializer=executor_dot_rpc_dot_workers__pb2.WorkerCount.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -67,6 +85,33 @@ class Workers:
             '/quorate.v1.Workers/Work',
             executor_dot_rpc_dot_workers__pb2.FromWorker.SerializeToString,
             executor_dot_rpc_dot_workers__pb2.ToWorker.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CountWorkers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Workers/CountWorkers',
+            executor_dot_rpc_dot_workers__pb2.WorkerCountRequest.SerializeToString,
+            executor_dot_rpc_dot_workers__pb2.WorkerCount.FromString,
             options,
             channel_credentials,
             insecure,

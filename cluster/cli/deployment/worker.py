@@ -40,6 +40,11 @@ class WorkerSettings:
             "moves to another node if its own is lost."
         )
     )
+    spread: bool = option(
+        False,
+        "Serve the node in --node that has the fewest workers with the same handlers, and move between tasks to keep "
+        "the numbers even.",
+    )
     handlers: tuple[str, ...] = option((), help_of(NodeSettings, "handlers"))
     preload: bool = option(False, help_of(NodeSettings, "preload"))
     celery_app: str = option("", help_of(NodeSettings, "celery_app"))
@@ -102,6 +107,7 @@ def worker(
             insecure=settings.insecure,
             task_log=log,
             worker_memory_mb=worker_memory_mb,
+            spread=settings.spread,
         )
         with serving_probes(settings.probes, remote_worker.why_not_ready):
             _run(remote_worker, settings, stop)

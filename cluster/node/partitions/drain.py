@@ -52,6 +52,7 @@ class Drain:
         drained = drained_nodes(self.context.limits.state())
         is_drained = self.context.settings.listen in drained
         self.flow.is_drained = is_drained
+        self.context.executor.is_drained = is_drained
         self.keeper.set_drained(is_drained)
         if is_drained:
             self.context.executor.return_queued(lanes=tuple(Lane))

@@ -81,8 +81,7 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
 
     def Work(self, messages: Iterator[pb.FromWorker], context: grpc.ServicerContext) -> Iterator[pb.ToWorker]:
         """Serve one worker: authenticate it, register it, start its reader thread and yield its outgoing messages."""
-        if not self._access.lets_in(context.invocation_metadata()):
-            _refuse(context, grpc.StatusCode.UNAUTHENTICATED, "the worker's token is missing or wrong")
+        self._authenticate(context)
         hello = _read_hello(messages, context)
         stream = WorkerStream()
         try:
@@ -98,6 +97,17 @@ class _Servicer(workers_pb2_grpc.WorkersServicer):
         yield from stream.messages()
         if context.is_active():  # the node closed the stream, so tell the worker why
             _refuse(context, grpc.StatusCode.UNAVAILABLE, stream.close_reason)
+
+    def CountWorkers(self, request: pb.WorkerCountRequest, context: grpc.ServicerContext) -> pb.WorkerCount:
+        self._authenticate(context)
+        try:
+            return self._portal.count(request)
+        except ExecutorError as error:
+            _refuse(context, grpc.StatusCode.UNAVAILABLE, str(error))
+
+    def _authenticate(self, context: grpc.ServicerContext) -> None:
+        if not self._access.lets_in(context.invocation_metadata()):
+            _refuse(context, grpc.StatusCode.UNAUTHENTICATED, "the worker's token is missing or wrong")
 
     def _read(self, messages: Iterator[pb.FromWorker], stream: WorkerStream) -> None:
         """Pass the worker's messages to the owner thread, which releases `queue_capacity` for each that it takes."""

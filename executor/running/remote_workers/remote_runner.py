@@ -90,6 +90,12 @@ class RemoteRunner(Runner):
         return self.session.state is not SessionState.GONE
 
     @property
+    def takes_tasks(self) -> bool:
+        """Whether the worker is connected and is not leaving."""
+        is_ending = self.is_leaving or self.drain_started_at_s is not None or self.session.is_ending
+        return self.is_alive and not is_ending and self.session.state is not SessionState.DISCONNECTED
+
+    @property
     def may_outlive_kill_until_s(self) -> float:
         return self.session.lease_ends_s
 

@@ -12,11 +12,12 @@ from __future__ import annotations
 import hashlib
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
 from quorate.executor.engine.intake import Intake
 from quorate.executor.engine.message_dispatch import MessageDispatch
+from quorate.executor.engine.owner_commands import OwnerCommands
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.engine.source_versions import SourceVersions
 from quorate.executor.errors import ExecutorError, HandlerError
@@ -46,6 +47,7 @@ class RemoteWorkers:
     _scheduler: Scheduler
     _dispatch: MessageDispatch
     _supervisor: RunnerSupervisor
+    _commands: OwnerCommands
 
     def __post_init__(self) -> None:
         self.return_s = RETURN_S
@@ -78,6 +80,15 @@ class RemoteWorkers:
             self._scheduler.resized(runner.number, runner.slots)
         self._runner_of[stream] = runner
         self._apply_session_state(runner, now)
+
+    def count(self, parts: tuple[str, ...]) -> int:
+        """Count the workers that take tasks for the source with these `parts`. Raises `ExecutorError` at shutdown."""
+        self._refuse_if_stopping()
+        return sum(runner.takes_tasks and runner.source.parts == parts for runner in self._runners.values())
+
+    def _refuse_if_stopping(self) -> None:
+        if self._commands.grace_ends_at_s is not None:
+            raise ExecutorError("the node is shutting down")
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:
         """Handle a message, unless its stream is closed. `rows` are its results, as converted by `read_task_ends`."""
@@ -129,10 +140,14 @@ def source_for_handlers(handlers: tuple[Handler, ...]) -> Source:
     A different set of handlers is a separate source, not a new version, because both exist during a rolling upgrade. A
     handler that is in both runs on the older source until the last of its workers has left.
     """
-    parts = tuple(sorted(f"{handler.name} {handler.version}" for handler in handlers))
+    parts = _source_parts(handlers)
     digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:6]
     shown = ", ".join(parts[:NAMES_SHOWN_MAX]) + (", .." if len(parts) > NAMES_SHOWN_MAX else "")
     return Source(name=f"workers {digest} ({shown})", kind=Kind.REMOTE, parts=parts)
+
+
+def _source_parts(handlers: Iterable[Handler | pb.HandlerTerms]) -> tuple[str, ...]:
+    return tuple(sorted(f"{handler.name} {handler.version or '1'}" for handler in handlers))
 
 
 class OwnerThreadPortal:
@@ -141,8 +156,15 @@ class OwnerThreadPortal:
     `intake` is that thread's queue of work. Its `call` waits for the result, and its `post` does not.
     """
 
-    def __init__(self, intake: Intake, workers: RemoteWorkers) -> None:
+    def __init__(self, intake: Intake, workers: RemoteWorkers, is_drained: Callable[[], bool]) -> None:
         self._intake, self._workers = intake, workers
+        self._is_drained = is_drained
+
+    def count(self, request: pb.WorkerCountRequest) -> pb.WorkerCount:
+        """Count the workers with the request's handlers. Raises `ExecutorError` if the executor is stopping."""
+        parts = _source_parts(request.handlers)
+        workers = self._intake.call(lambda: self._workers.count(parts))
+        return pb.WorkerCount(workers=workers, is_drained=self._is_drained())
 
     def join(self, hello: pb.WorkerHello, stream: WorkerStream) -> None:
         """Add the worker. Raises `HandlerError` for an invalid hello, or `ExecutorError` if the worker may retry."""
