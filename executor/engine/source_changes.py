@@ -78,6 +78,11 @@ class SourceChanges:
         self._versions.demote(source.name)  # other sources now take precedence for its handler names
         self._synchronize(now)
 
+    def set_has_workers(self, source: Source, now: float, *, has_workers: bool) -> None:
+        """Record whether any remote worker takes a source's tasks. While none does, other sources take precedence."""
+        if self._versions.set_has_workers(source.name, has_workers=has_workers):
+            self._synchronize(now)
+
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
         """Record that a runner has loaded a source. Reject it if a handler cannot meet the default guarantee."""
         try:

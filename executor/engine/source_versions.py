@@ -9,7 +9,8 @@ A version is *starting* from the takeover until each type of worker that it need
 handler's `setup`. If they cannot start, it is rolled back. A version that is added without a trial replaces the old one
 as soon as it has started.
 
-If two sources declare the same handler name, the source that was added first wins.
+If two sources declare the same handler name, the source that was added first wins. A remote source whose workers are
+all leaving or disconnected comes last.
 
 Each runner has loaded one version of a source. This module only decides; its caller starts and stops the runners.
 """
@@ -92,7 +93,8 @@ class _SourceEntry:
     previous: Source | None = None
     previous_declared: tuple[Handler, ...] = ()
     unproven: set[str] = field(default_factory=set)
-    reported_duplicates: set[str] = field(default_factory=set)  # handler names
+    reported_duplicates: dict[str, str] = field(default_factory=dict)  # the error, by handler name
+    lacks_workers: bool = False  # no remote worker takes its tasks
     trial_ends_s: float = 0.0
 
 
@@ -156,6 +158,14 @@ class SourceVersions:
             self._retire(entry.current)
         else:
             self._entries[name] = entry
+
+    def set_has_workers(self, name: str, *, has_workers: bool) -> bool:
+        """Record whether any remote worker takes the tasks of a source. Return whether that has changed."""
+        entry = self._entries.get(name)
+        if entry is None or entry.lacks_workers != has_workers:
+            return False
+        entry.lacks_workers = not has_workers
+        return True
 
     def is_disabled(self, name: str) -> bool:
         entry = self._entries.get(name)
@@ -253,12 +263,15 @@ class SourceVersions:
     def active_handlers(self) -> dict[str, Handler]:
         """Return the active handlers by name, each with its `source` set."""
         found: dict[str, Handler] = {}
-        for entry in self._entries.values():
+        for entry in sorted(self._entries.values(), key=lambda each: each.lacks_workers):
             for handler in entry.declared:
                 owner = found.setdefault(handler.name, handler).source
-                if owner != entry.current and handler.name not in entry.reported_duplicates:
-                    entry.reported_duplicates.add(handler.name)
+                if owner == entry.current:
+                    if entry.reported_duplicates.pop(handler.name, None) == entry.why:
+                        entry.why = ""
+                elif handler.name not in entry.reported_duplicates and not entry.lacks_workers:
                     why = f"handler {handler.name!r} is ignored, because {owner} already has a handler with that name"
+                    entry.reported_duplicates[handler.name] = why
                     self._report_error(entry, why)
         return found
 

@@ -80,6 +80,7 @@ class RemoteWorkers:
             self._scheduler.resized(runner.number, runner.slots)
         self._runner_of[stream] = runner
         self._apply_session_state(runner, now)
+        self._update_precedence(now)
 
     def count(self, parts: tuple[str, ...]) -> int:
         """Count the workers that take tasks for the source with these `parts`. Raises `ExecutorError` at shutdown."""
@@ -97,6 +98,7 @@ class RemoteWorkers:
             runner.receive(message, rows, now)
             if runner.is_leaving:
                 self._scheduler.retire(runner.number, "the worker is shutting down", now)
+                self._update_precedence(now)
             self._forward_messages(runner)
 
     def stream_ended(self, stream: WorkerStream, now: float) -> None:
@@ -105,6 +107,7 @@ class RemoteWorkers:
         if runner is not None:
             runner.stream_ended(stream, now)
             self._apply_session_state(runner, now)
+            self._update_precedence(now)
 
     def tick(self, now: float) -> None:
         """Do the periodic checks: release sources that have no workers left, and apply each worker's timeouts."""
@@ -114,6 +117,13 @@ class RemoteWorkers:
         for runner in tuple(self._runners.values()):
             runner.check_timeouts(now)
             self._apply_session_state(runner, now)
+        self._update_precedence(now)
+
+    def _update_precedence(self, now: float) -> None:
+        """Let other sources run the handlers of each source whose workers are all leaving or disconnected."""
+        served = {runner.source for runner in self._runners.values() if runner.takes_tasks}
+        for source in self._possibly_empty_sources.union(runner.source for runner in self._runners.values()):
+            self._sources.set_has_workers(source, now, has_workers=source in served)
 
     def _has_runner(self, source: Source) -> bool:
         return any(runner.source == source for runner in self._supervisor.runners.values())
@@ -138,7 +148,7 @@ def source_for_handlers(handlers: tuple[Handler, ...]) -> Source:
     """Return the source that is shared by all workers with these handler names and versions.
 
     A different set of handlers is a separate source, not a new version, because both exist during a rolling upgrade. A
-    handler that is in both runs on the older source until the last of its workers has left.
+    handler that is in both runs on the older source while any of its workers takes tasks.
     """
     parts = _source_parts(handlers)
     digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:6]

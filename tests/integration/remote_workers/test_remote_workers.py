@@ -209,6 +209,33 @@ def test_new_workers_take_over_when_the_old_ones_have_left(harness: ExecutorHarn
     new.hang_up()
 
 
+@pytest.mark.parametrize("how", ["leaves", "dies"])
+def test_new_workers_take_over_while_the_last_old_one_still_has_a_task(
+    patient: tuple[ExecutorHarness, int], name: str, how: str
+) -> None:
+    harness, port = patient
+    old = RawWorker(port, handlers=terms(name))
+    old.heard("welcome")
+    new = RawWorker(port, handlers=terms(name) + terms(f"{name} added"))
+    new.heard("welcome")
+    long, queued = harness.offer_many(name, [()] * 2)
+    number = old.task().number
+    if how == "leaves":
+        old.say(leaving=pb.Leaving())
+    else:
+        old.hang_up()
+    new.end(new.task().number)
+    assert harness.outcome(queued).status is Status.DONE
+    assert [each.why for each in harness.executor.sources() if name in each.handlers] == [""]
+    # And the old worker can still report its task
+    if how == "dies":
+        old = RawWorker(port, handlers=terms(name), session=old.session, numbers=(number,))
+    old.end(number)
+    assert harness.outcome(long).status is Status.DONE
+    old.hang_up()
+    new.hang_up()
+
+
 def test_tasks_wait_for_a_worker_that_is_being_replaced(harness: ExecutorHarness, port: int, name: str) -> None:
     first = RawWorker(port, handlers=terms(name))
     first.heard("welcome")
