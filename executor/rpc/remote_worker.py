@@ -44,7 +44,8 @@ from quorate.executor.running.remote_workers.remote_session import SILENCE_S
 from quorate.executor.running.system import gauges
 from quorate.executor.values.task import LogForm, Outcome, Progress
 
-RECONNECT_S = (0.1, 5.0)  # bounds of the exponential backoff, before jitter
+RECONNECT_S = (0.1, 2.0)  # bounds of the exponential backoff, before jitter
+DIAGNOSIS_S = 1.0  # for each step of a TLS diagnosis, and between a diagnosis and its confirmation
 REBALANCE_S = (15.0, 45.0)  # bounds of the interval at which a worker with `spread` compares its nodes
 KILL_AFTER_S = 5.0  # for a task that ignores its interrupt
 # How long after its node's last message a worker with tasks tries only that node. Moving to another one stops the tasks.
@@ -256,7 +257,7 @@ class RemoteWorker:
                 started_s = time.monotonic()
                 with self._connect() as channel:
                     self._serve_stream(workers_pb2_grpc.WorkersStub(channel))  # type: ignore[no-untyped-call]
-                was_stable = time.monotonic() - started_s > wait_max_s
+                was_stable = self._session.is_dismissed or time.monotonic() - started_s > wait_max_s
                 wait_s = wait_min_s if was_stable else min(wait_s * 2, wait_max_s)
                 with self._changed:
                     self._changed.wait_for(lambda: not self._should_connect(), random.uniform(0.5, 1.0) * wait_s)
@@ -279,6 +280,8 @@ class RemoteWorker:
     def _connect(self) -> grpc.Channel:
         with self._changed:
             stay_s = self._received_s + STAY_S - time.monotonic() if self._session.has_tasks else None
+            if stay_s is not None and self._session.is_dismissed:  # the node has probably shut down
+                stay_s = 0.0
         return self._nodes.connect(self._executor.handlers.values(), stay_s)
 
     def _rebalance(self) -> None:
@@ -310,18 +313,18 @@ class RemoteWorker:
             if self._silent_stream == stream:
                 why = f"it has been silent for {SILENCE_S:g} s"
             is_explained = has_received or is_refused or self._stopping.is_set()
-            if not is_explained and (tls_problem := self._access.trouble_with(node)):
+            if not is_explained and (tls_problem := self._tls_problem(node)):
                 # A TLS problem is permanent only if the worker has never been accepted. Otherwise it keeps retrying,
                 # because a proxy whose node is down closes the connection in the same way.
                 why, is_refused = tls_problem, not self._was_accepted
             if is_refused:
                 self.failure = f"cannot join node {node}: {why}"
-            elif self._session.is_over:
+            elif has_received and self._session.is_over:
                 why = "the worker has left it"
                 _log.info("left node %s", node)
             elif not self._stopping.is_set():
                 _log.warning("node %s: %s; reconnecting", node, why)
-            if not has_received:
+            if not has_received or self._session.is_over:
                 self._nodes.rotate()
         finally:
             with self._changed:
@@ -329,6 +332,14 @@ class RemoteWorker:
                 self._session.disconnected()
                 self._why_disconnected = f"it is not connected: node {node}: {why}"
                 self._changed.notify_all()
+
+    def _tls_problem(self, node: str) -> str | None:
+        """Return a TLS problem that occurs twice, because a node that starts or stops can break off one handshake."""
+        problem = self._access.trouble_with(node, DIAGNOSIS_S)
+        if problem is None or self._was_accepted:
+            return problem
+        self._stopping.wait(DIAGNOSIS_S)
+        return self._access.trouble_with(node, DIAGNOSIS_S)
 
     def _receive(self, message: pb.ToWorker) -> None:
         """Pass a message from the node to the session, and carry out the resulting instruction in the executor."""
@@ -369,7 +380,9 @@ class RemoteWorker:
             with self._changed:
                 # Sleep until a message is due or the stream has been replaced.
                 self._changed.wait_for(
-                    lambda: self._stream != stream or self._session.wait_s(time.monotonic()) == 0.0,
+                    lambda: (
+                        self._stream != stream or self._session.is_over or self._session.wait_s(time.monotonic()) == 0.0
+                    ),
                     self._session.wait_s(time.monotonic()),
                 )
                 if self._stream != stream or self._session.is_over:

@@ -216,6 +216,11 @@ class WorkerSession:
         """Whether the node has sent its welcome on the current stream."""
         return self._has_welcome
 
+    @property
+    def is_dismissed(self) -> bool:
+        """Whether the node has asked the worker to drain on the last stream, and no task is unfinished."""
+        return self._is_draining and not self._number_by_seq
+
     def disconnected(self) -> None:
         self._has_welcome = False
 

@@ -243,6 +243,8 @@ class RemoteRunner(Runner):
                     self._recalled.difference_update(numbers)
                 if stopped:  # tasks that the node had given up on, and that have now ended
                     self.received.append(["stopped", stopped])
+                if self.drain_started_at_s is not None:  # acknowledge them before `check_timeouts` closes the stream
+                    self._send_lease()
             case "beat":  # a heartbeat
                 self._last_heartbeat = message.beat.number, now
                 self._send_lease()

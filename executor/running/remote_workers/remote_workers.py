@@ -65,6 +65,7 @@ class RemoteWorkers:
             self.admit(handler)
         runner = self._runners.get(hello.session)
         if runner is None:
+            self._refuse_if_stopping()
             source = source_for_handlers(handlers)
             if self._versions.is_disabled(source.name):
                 raise ExecutorError(f"the source '{source.name}' is disabled on this node")

@@ -80,3 +80,21 @@ def test_workers_even_out_when_a_node_is_available_again(
         first.executor.is_drained = False
         await_that(lambda: "echo" in first.executor.handlers, "no worker moved")
         assert [node.value("echo", 1) for node in nodes] == [1, 1]
+
+
+def test_a_worker_moves_on_while_its_node_is_still_shutting_down(nodes: tuple[Node, Node]) -> None:
+    first, second = nodes
+    busy = first.join(pb.HandlerTerms(name="work"))
+    first.offer("work")
+    number = busy.task().number
+    with RemoteWorker(f"{first.address},{second.address}", [HANDLERS], access=ACCESS, slots=1):
+        await_that(lambda: "echo" in first.executor.handlers, "the worker did not connect")
+        with ThreadPoolExecutor(1) as thread:
+            thread.submit(first.executor.stop, 30.0)
+            await_that(lambda: "echo" in second.executor.handlers, "the worker did not move")
+            late = RawWorker(first.port, headers=ACCESS.headers())
+            late.heard("end")
+            assert "the node is shutting down" in str(late.error)
+            late.hang_up()
+            busy.end(number)
+            busy.close()

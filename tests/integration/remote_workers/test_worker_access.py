@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import socket
+import ssl
 import threading
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -111,6 +112,22 @@ def test_an_immediate_disconnect_is_not_blamed_on_certificates(certs: Path) -> N
         closed = pool.submit(lambda: proxy.accept()[0].close())
         assert shown(certs, "").trouble_with(f"127.0.0.1:{proxy.getsockname()[1]}") is None
         closed.result()
+
+
+def test_a_worker_outlasts_a_node_that_stops_during_the_handshake(harness: ExecutorHarness, certs: Path) -> None:
+    own = TlsFiles.of_node(certs, NODE)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(own.certificate, own.key)
+    stopping = socket.create_server(("127.0.0.1", 0))
+    node = f"127.0.0.1:{stopping.getsockname()[1]}"
+    with RemoteWorker(node, [HANDLERS], access=Access(ca=own.ca, token=TOKEN), slots=1) as worker:
+        with stopping:
+            stopping.accept()[0].close()
+            # The second connection is the diagnosis, to which this looks like a rejected certificate.
+            context.wrap_socket(stopping.accept()[0], server_side=True).close()
+        harness.executor.listen(node, Access(ca=own.ca, certificate=own.certificate, key=own.key, token=TOKEN))
+        await_that(lambda: worker.failure or not worker.why_not_ready(), "the worker did not connect")
+        assert worker.failure is None
 
 
 def test_a_worker_of_another_authority_ends_with_the_reason(certs: Path, ports: Mapping[str, int]) -> None:
