@@ -52,12 +52,14 @@ def running_cluster(
     result_ttl_s: float = RESULT_TTL_S,
     workers_by_node: Sequence[int] = (),
     environment: Mapping[str, str] | None = None,
+    environment_by_node: Mapping[str, Mapping[str, str]] | None = None,
     prepare: Callable[[Sequence[dict[str, Any]]], None] | None = None,
 ) -> Iterator[RunningCluster]:
     """Start a cluster in the new `directory`, which is removed afterwards.
 
-    `prepare` receives the nodes' descriptions before they start, and `environment` is added to that of every node. The
-    other arguments are those of `LocalCluster`. By default the cluster gets a new topic prefix.
+    `prepare` receives the nodes' descriptions before they start, and `environment` is added to that of every node.
+    `environment_by_node` adds more by node name. The other arguments are those of `LocalCluster`. By default the
+    cluster gets a new topic prefix.
     """
     prefix = prefix or fresh_prefix()
     cluster = LocalCluster(
@@ -72,7 +74,7 @@ def running_cluster(
         voters=voters,
         result_ttl_s=result_ttl_s,
         workers_by_node=workers_by_node,
-        environment=lambda _: environment or {},
+        environment=lambda name: {**(environment or {}), **(environment_by_node or {}).get(name, {})},
     )
     try:
         if prepare is not None:
