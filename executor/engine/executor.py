@@ -538,7 +538,12 @@ class Executor:
         if self._remote_workers is None:
             owner = self._owner
             self._remote_workers = RemoteWorkers(
-                owner.versions, owner.sources, owner.scheduler, owner.dispatch, owner.supervisor, owner.commands
+                owner.versions,
+                owner.sources,
+                owner.scheduler,
+                owner.dispatch,
+                owner.supervisor,
+                lambda: owner.commands.grace_ends_at_s is not None,
             )
             owner.on_tick = self._remote_workers.tick
         return self._remote_workers

@@ -309,7 +309,7 @@ class RemoteWorker:
                 self._received_s = time.monotonic()
                 self._receive(message)
         except grpc.RpcError as error:
-            why, is_refused = error.details(), error.code() in REFUSALS
+            why, is_refused = error.details() or "", error.code() in REFUSALS
             if self._silent_stream == stream:
                 why = f"it has been silent for {SILENCE_S:g} s"
             is_explained = has_received or is_refused or self._stopping.is_set()

@@ -17,7 +17,6 @@ from dataclasses import dataclass
 
 from quorate.executor.engine.intake import Intake
 from quorate.executor.engine.message_dispatch import MessageDispatch
-from quorate.executor.engine.owner_commands import OwnerCommands
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.engine.source_versions import SourceVersions
 from quorate.executor.errors import ExecutorError, HandlerError
@@ -47,7 +46,7 @@ class RemoteWorkers:
     _scheduler: Scheduler
     _dispatch: MessageDispatch
     _supervisor: RunnerSupervisor
-    _commands: OwnerCommands
+    _is_stopping: Callable[[], bool]
 
     def __post_init__(self) -> None:
         self.return_s = RETURN_S
@@ -89,7 +88,7 @@ class RemoteWorkers:
         return sum(runner.takes_tasks and runner.source.parts == parts for runner in self._runners.values())
 
     def _refuse_if_stopping(self) -> None:
-        if self._commands.grace_ends_at_s is not None:
+        if self._is_stopping():
             raise ExecutorError("the node is shutting down")
 
     def receive(self, stream: WorkerStream, message: pb.FromWorker, rows: Sequence[ResultRow], now: float) -> None:

@@ -77,7 +77,9 @@ def test_a_task_can_finish_only_within_the_grace_period(
     harness: ExecutorHarness, tmp_path: Path, grace_s: str, status: Status
 ) -> None:
     (tmp_path / "import").touch()
-    with running_worker(tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", "--grace-s", grace_s) as worker:
+    with running_worker(
+        tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", "--grace-s", grace_s
+    ) as worker:
         await_that(lambda: "work" in harness.executor.handlers, "the worker did not connect")
         seq = harness.offer("work")
         await_file(tmp_path / "started")
