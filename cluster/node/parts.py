@@ -344,7 +344,9 @@ class Parts:
         parts_with_counters = (flow, submits, dead, doubts, scheduler, scanner, missing, self._history)
         self.api = ApiComponents(
             ledger=ledger,
-            ledger_directory=LedgerDirectory(settings.data_dir / "ledger", settings.listen, ledger.leader),
+            ledger_directory=LedgerDirectory(
+                settings.data_dir / "ledger", settings.listen, ledger.leader, self._ownership.is_owned.is_set
+            ),
             topic_ownership=self._ownership,
             submits=submits,
             aliases=core.aliases,

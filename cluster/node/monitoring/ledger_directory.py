@@ -17,14 +17,20 @@ OFFSET_MAX = 1 << 40
 
 @dataclass(frozen=True, slots=True)
 class LedgerDirectory:
-    """The ledger directory of the node with the peer address `node`. `leader` returns the leader's address."""
+    """The ledger directory of the node with the peer address `node`.
+
+    `leader` returns the leader's address, and `owns_topics` whether Kafka's topics are known to belong to this ledger.
+    """
 
     path: Path
     node: str
     leader: Callable[[], str | None]
+    owns_topics: Callable[[], bool] = lambda: True
 
     def files(self) -> LedgerFiles:
-        """List the files that a backup needs."""
+        """List the files that a backup needs. Raises `Unavailable`."""
+        if not self.owns_topics():  # a new, empty cluster must not replace the backups that it is waiting for
+            raise Unavailable(f"{self.node} has not confirmed that the Kafka topics belong to its ledger")
         names = tuple(filter(is_ledger_file, os.listdir(self.path)))
         return LedgerFiles(node=self.node, is_leader=self.leader() == self.node, names=names)
 

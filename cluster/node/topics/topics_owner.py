@@ -85,6 +85,7 @@ class TopicOwnership:
         watch: Reports when the owner topic is replaced, and receives the problems with Kafka.
 
     Attributes:
+        is_owned: Set before `on_owned` is called.
         is_confirmed: Set last, after both callbacks have returned. The node may then issue new task IDs.
         is_rebuilding: Whether a takeover is rebuilding the ledger.
         loss: What was lost in the last takeover, if there was one.
@@ -111,6 +112,7 @@ class TopicOwnership:
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
         self._has_logged_wait = False
+        self.is_owned = threading.Event()
         self.is_confirmed = threading.Event()
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
@@ -128,6 +130,7 @@ class TopicOwnership:
             return
         self.is_rebuilding = False
         remove_marker(self._settings.data_dir)
+        self.is_owned.set()
         self._heartbeat.start()
         self._on_owned()
         if self._retry_until_true(self._has_caught_up, RETRY_S):

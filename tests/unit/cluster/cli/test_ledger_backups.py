@@ -93,6 +93,12 @@ def test_an_empty_ledger_is_not_saved_and_deletes_no_backup(ledgers: Path, tmp_p
     assert os.listdir(tmp_path) == ["20200101T000000Z.ledger"]
 
 
+def test_a_ledger_that_does_not_own_the_topics_is_not_backed_up(ledgers: Path) -> None:
+    directory = LedgerDirectory(ledgers / "ahead", "ahead", lambda: "ahead", owns_topics=lambda: False)
+    with pytest.raises(Unavailable, match="has not confirmed that the Kafka topics belong"):
+        directory.files()
+
+
 def test_a_node_serves_only_its_own_ledger_files_and_only_to_operators(ledgers: Path) -> None:
     directory = LedgerDirectory(ledgers / "ahead", "ahead", lambda: None)
     for name in ("../behind/identity", str(ledgers / "behind" / "identity"), "founding", ""):
