@@ -227,11 +227,14 @@ def set_size_limit(
 
     If the settings cannot be changed, log the command that changes them.
     """
-    # Kafka deletes only whole segments, so one segment is subtracted from the limit.
+    log_unapplied(kafka, apply_settings(kafka, {topic: size_limit_settings(size_bytes, kept_s)}, timeout_s=timeout_s))
+
+
+def size_limit_settings(size_bytes: int, kept_s: float) -> dict[str, str]:
+    """Return the settings for `set_size_limit`. Kafka deletes only whole segments, so one segment is subtracted."""
     segment_bytes = max(SEGMENT_BYTES_MIN, size_bytes // SEGMENTS_PER_TOPIC)
     retention = {"retention.ms": str(int(kept_s * 1000)), "retention.bytes": str(max(0, size_bytes - segment_bytes))}
-    wanted = retention | {"segment.bytes": str(segment_bytes)}
-    log_unapplied(kafka, apply_settings(kafka, {topic: wanted}, timeout_s=timeout_s))
+    return retention | {"segment.bytes": str(segment_bytes)}
 
 
 class RecordDeleter:
