@@ -3,6 +3,8 @@
 It must be created inside private network, mount and PID namespaces, whose end removes everything that it has set up.
 """
 
+import contextlib
+import ipaddress
 import os
 import socket
 import struct
@@ -18,10 +20,12 @@ from quorate.cluster.local.node_command import QUORATE
 from quorate.consensus import make_authority, make_node_certificate
 from tests.waiting import until
 
+ISOLATED = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
 GATEWAY = "10.99.0.1"  # the test's own address, with DNS and Kafka
 TOKEN = "test-token-0123456789abcdef"
 VOTERS = ("n1.test", "n2.test", "n3.test")
-TYPE_A, NO_ERROR, NO_SUCH_NAME = 1, 0x8580, 0x8583
+NO_ERROR, NO_SUCH_NAME = 0x8580, 0x8583
+ADDRESS_BYTES = {1: 4, 28: 16}  # by the type of the query: A and AAAA
 BROKER = {
     "listeners": f"PLAINTEXT://127.0.0.1:9090,CONTROLLER://127.0.0.1:9091,NODES://{GATEWAY}:9092",
     "advertised.listeners": f"PLAINTEXT://127.0.0.1:9090,NODES://{GATEWAY}:9092",
@@ -48,7 +52,7 @@ def run(*commands):
 
 
 def serve_dns(server, addresses):
-    """Answer queries for IPv4 addresses from the dictionary `addresses`, which may change."""
+    """Answer queries from the dictionary `addresses`, which may change. A name's addresses are separated by spaces."""
     while True:
         query, asker = server.recvfrom(512)
         end, labels = query.index(0, 12), []
@@ -56,12 +60,45 @@ def serve_dns(server, addresses):
         while rest:
             labels.append(rest[1 : 1 + rest[0]].decode().lower())
             rest = rest[1 + rest[0] :]
-        address, question = addresses.get(".".join(labels)), query[12 : end + 5]
-        answer = b""
-        if address and struct.unpack(">H", question[-4:-2]) == (TYPE_A,):
-            answer = struct.pack(">HHHIH", 0xC00C, TYPE_A, 1, 0, 4) + socket.inet_aton(address)
-        header = struct.pack(">5H", NO_ERROR if address else NO_SUCH_NAME, 1, bool(answer), 0, 0)
-        server.sendto(query[:2] + header + question + answer, asker)
+        found, question = addresses.get(".".join(labels), "").split(), query[12 : end + 5]
+        [kind] = struct.unpack(">H", question[-4:-2])
+        answers = [
+            struct.pack(">HHHIH", 0xC00C, kind, 1, 0, len(packed)) + packed
+            for packed in (ipaddress.ip_address(address).packed for address in found)
+            if len(packed) == ADDRESS_BYTES.get(kind)
+        ]
+        header = struct.pack(">5H", NO_ERROR if found else NO_SUCH_NAME, 1, len(answers), 0, 0)
+        with contextlib.suppress(OSError):  # the asker's machine is gone
+            server.sendto(query[:2] + header + question + b"".join(answers), asker)
+
+
+def create_network(folder, dns, search=""):
+    """Create the bridge `switch`, and a DNS server for the dictionary `dns`, which this process then uses too."""
+    (folder / "resolv.conf").write_text(f"nameserver {GATEWAY}\n{search}")
+    (folder / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files dns\n")
+    run(
+        "mount -t tmpfs none /run",
+        *(f"mount --bind {folder / name} /etc/{name}" for name in ("resolv.conf", "nsswitch.conf")),
+        "ip link set lo up",
+        "ip link add name switch address 02:00:00:00:00:01 type bridge",
+        f"ip addr add {GATEWAY}/24 dev switch",
+        "ip link set switch up",
+    )
+    server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    server.bind((GATEWAY, 53))
+    threading.Thread(target=serve_dns, args=(server, dns), daemon=True).start()
+
+
+def connect_machine(machine, address):
+    """Create the network namespace `machine`, and connect it to the bridge through a link of the same name."""
+    run(
+        f"ip netns add {machine}",
+        f"ip link add name {machine} type veth peer name eth0 netns {machine}",
+        f"ip link set {machine} master switch up",
+        f"ip -n {machine} addr add {address}/24 dev eth0",
+        f"ip -n {machine} link set eth0 up",
+        f"ip -n {machine} link set lo up",
+    )
 
 
 class Machines:
@@ -71,20 +108,8 @@ class Machines:
         self._folder, self.dns, self._running, self._last_number = folder, {}, {}, 10
         (folder / "shop.py").write_text(HANDLERS)
         (folder / "tokens").write_text(f"operate test {TOKEN}\n")
-        (folder / "resolv.conf").write_text(f"nameserver {GATEWAY}\n")
-        (folder / "nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files dns\n")
         make_authority(folder / "certs")
-        run(
-            "mount -t tmpfs none /run",
-            *(f"mount --bind {folder / name} /etc/{name}" for name in ("resolv.conf", "nsswitch.conf")),
-            "ip link set lo up",
-            "ip link add name switch address 02:00:00:00:00:01 type bridge",
-            f"ip addr add {GATEWAY}/24 dev switch",
-            "ip link set switch up",
-        )
-        server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-        server.bind((GATEWAY, 53))
-        threading.Thread(target=serve_dns, args=(server, self.dns), daemon=True).start()
+        create_network(folder, self.dns)
         os.environ.update(QUORATE_CA=str(folder / "certs/ca.crt"), QUORATE_TOKEN=TOKEN)
         DevBroker(folder / "broker", port=9090, properties=BROKER).start(START_S)
 
@@ -92,14 +117,7 @@ class Machines:
         """Start a node on a machine with a new address, and publish that address."""
         self._last_number += 1
         machine, address = f"m{self._last_number}", f"10.99.0.{self._last_number}"
-        run(
-            f"ip netns add {machine}",
-            f"ip link add name {machine} type veth peer name eth0 netns {machine}",
-            f"ip link set {machine} master switch up",
-            f"ip -n {machine} addr add {address}/24 dev eth0",
-            f"ip -n {machine} link set eth0 up",
-            f"ip -n {machine} link set lo up",
-        )
+        connect_machine(machine, address)
         if not (self._folder / name).exists():
             make_node_certificate(self._folder / "certs", f"{name}:7000")
         options = (

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from tests.integration.machines.machines import ISOLATED
+
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
 
 ROOT = Path(__file__).parents[3]
-ISOLATED = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
 
 
 @pytest.mark.parametrize("scenario", ["the_leaders_machine_dies", "nodes_move_to_new_addresses"])
