@@ -10,6 +10,7 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.deployment.drain import drain
 from quorate.cluster.cli.deployment.promote import promote
 from quorate.cluster.cli.deployment.roll import roll
+from quorate.cluster.cli.deployment.update_pods import update_pods
 from quorate.cluster.cli.outcome import JsonOption, NodeArgument, TimeoutOption
 from quorate.cluster.cli.terminal import echo, print_either, print_json
 from quorate.cluster.client.client import Client
@@ -65,6 +66,7 @@ def finish_upgrade(client: Client, timeout_s: TimeoutOption = TIMEOUT_S, json_ou
 
 member.command("promote")(promote)
 member.command("roll")(roll)
+member.command("update-pods")(update_pods)
 
 
 @member.command()

@@ -33,8 +33,8 @@ def roll(
         typer.Option(
             "--with",
             metavar="COMMAND",
-            help="Command that restarts one node, such as 'ssh {host} systemctl restart quorate' or 'kubectl "
-            "delete pod {name}'. Not needed with --dir.",
+            help="Command that restarts one node, such as 'ssh {host} systemctl restart quorate' or 'docker restart "
+            "{name}'. Not needed with --dir.",
             show_default=False,
         ),
     ] = "",
