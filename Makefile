@@ -24,7 +24,7 @@ REPORT_DURATIONS = --durations=30 $(if $(DURATIONS),--record-durations)
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations integration explore venv venv-newest unit-newest format bench lock clean
+.PHONY: docs reference manifest pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations integration explore venv venv-newest unit-newest format bench lock clean
 
 $(VENV)/.installed: requirements.lock pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
@@ -65,7 +65,7 @@ lint: $(VENV)/.installed
 	@DENO_NO_UPDATE_CHECK=1 $(BIN)/deno lint --quiet cluster/web/page/*.js cluster/web/page/pages
 	@$(BIN)/python -m docs.tooling.code_blocks build/manual
 	@$(BIN)/mypy -p quorate -p docs -p build.manual -p examples.documents -p examples.jobs \
-		-m examples.kafka_bridge -m tests.declared_types
+		-m examples.kafka_bridge -m examples.deploy.generate -m tests.declared_types
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"
@@ -116,6 +116,10 @@ contract: $(VENV)/.installed
 # Regenerate the pages in docs/reference from the source. A unit test checks that they are current.
 reference: $(VENV)/.installed
 	@$(BIN)/python -m docs.tooling.reference
+
+# Regenerate the plain Kubernetes manifest, and the chart's copies of the alerts and topic settings. Needs `helm`.
+manifest: $(VENV)/.installed
+	@$(BIN)/python -m examples.deploy.generate
 
 # Build the manual as a searchable site. A broken link or anchor, or a page that docs/conf.py does not list, fails the build.
 # It starts from scratch, because an incremental build does not check the links of unchanged pages.

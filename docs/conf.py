@@ -53,6 +53,7 @@ navigation = {
             "operate/sizing",
             "operate/nodes",
             "operate/deployment",
+            "operate/kubernetes",
             "operate/membership",
             "operate/authentication",
             "operate/kafka",

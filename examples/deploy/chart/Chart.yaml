@@ -1,0 +1,6 @@
+apiVersion: v2
+name: quorate
+description: A Python task queue on Kafka, coordinated by its own Raft group
+version: 0.6.0
+appVersion: 0.6.0
+kubeVersion: ">=1.30.0-0"

@@ -1,0 +1,79 @@
+{{/* Takes a dict with the chart's context, and the group's values and labels. */}}
+{{- define "quorate.worker" -}}
+pod:
+  terminationGracePeriodSeconds: {{ add .root.Values.graceSeconds 15 }}
+  topologySpreadConstraints:
+    {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
+    - {topologyKey: {{ . }}, maxSkew: 1, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ $.labels }}}}
+    {{- end }}
+container:
+  name: worker
+  image: {{ quote .group.image }}
+  command: [quorate, worker]
+  args:
+    - --name=$(POD)
+    - --node={{ include "quorate.addresses" (list .root 7003) }}
+    - --spread
+    - --ca=/etc/quorate/tls/ca.crt
+    - "--probes=[::]:7010"
+    - --grace-s={{ int .root.Values.graceSeconds }}
+    {{- include "quorate.handlerArgs" .group | nindent 4 }}
+  env:
+    - {name: QUORATE_WORKERS_TOKEN, valueFrom: {secretKeyRef: {name: {{ include "quorate.tokensSecret" .root | quote }}, key: workers}}}
+    {{- if .group.celeryApp }}
+    - {name: CELERY_BROKER_URL, value: "quorate://"}
+    {{- end }}
+  resources: {{ .group.resources | default (dict "limits" (dict "cpu" "1" "memory" "1Gi")) | toJson }}
+  {{- include "quorate.probes" . | nindent 2 }}
+{{- end }}
+{{- range $key, $group := .Values.workers }}
+{{- if $group }}
+{{- $name := printf "%s-workers-%s" (include "quorate.name" $) $key }}
+{{- $labels := include "quorate.labels" (list $ "worker") | fromYaml | merge (dict "quorate.io/group" $key) | toJson }}
+{{- $own := include "quorate.worker" (dict "root" $ "group" $group "labels" $labels) }}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}
+  labels: {{ $labels }}
+spec:
+  {{- if and (hasKey $group "replicas") (not $group.autoscaling) }}
+  replicas: {{ int $group.replicas }}
+  {{- end }}
+  selector: {matchLabels: {{ $labels }}}
+  template:
+    metadata:
+      labels: {{ $labels }}
+      {{- with $group.annotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
+    spec:
+      {{- include "quorate.podSpec" (dict "root" $ "role" "submit" "own" $own "user" $group) | nindent 6 }}
+{{- with $group.autoscaling }}
+{{- $cluster := printf "job=%q, namespace=%q" (include "quorate.job" $) $.Release.Namespace }}
+{{- if not $.Values.monitoring.enabled }}
+{{- fail (printf "workers.%s.autoscaling reads the metrics that monitoring.enabled=true collects" $key) }}
+{{- end }}
+---
+apiVersion: keda.sh/v1alpha1
+kind: ScaledObject
+metadata:
+  name: {{ include "quorate.name" $ }}-{{ $key }}
+  labels: {{ $labels }}
+spec:
+  scaleTargetRef: {name: {{ $name }}}
+  minReplicaCount: {{ dig "min" 1 . | int }}
+  maxReplicaCount: {{ int .max }}
+  triggers:
+    - type: prometheus
+      metadata:
+        serverAddress: {{ quote .prometheus }}
+        query: >-
+          sum(max by (handler) (quorate_queue_work_left_seconds{ {{- $cluster }}, handler=~{{ quote .handlers }}}))
+          or 0 * max(quorate_work_left_seconds{ {{- $cluster }}})
+        threshold: {{ .workSeconds | default 60 | int | quote }}
+        ignoreNullValues: "false"
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,75 @@
+# docs/operate/kubernetes.md explains these values, and values.schema.json checks them.
+
+# Required: the voters' image, which needs only Quorate. The updater and the backups use it too.
+image: ""
+imagePullSecrets: []
+
+kafka:
+  brokers: [] # required, such as [kafka-bootstrap.kafka:9092]
+  prefix: "" # of the topics; by default NAMESPACE.NAME, where NAME is the name of the StatefulSet
+  secrets: [] # names of Secrets, each mounted in the voters at /etc/quorate/kafka/NAME
+  properties: {} # client properties, such as sasl.password.file: /etc/quorate/kafka/NAME/password
+
+# How long running tasks may continue when a worker or its voter stops.
+graceSeconds: 60
+resultTtlSeconds: 86400
+
+voters:
+  count: 3 # 1, 3, 5 or 7; each needs a machine of its own
+  shrink: false # allows a lower count, after `quorate member remove`
+  requireZones: false # leave a voter pending instead of spreading unevenly over zones
+  scaleGuard: true # a cluster-scoped policy that refuses to scale below the count
+  storage: 10Gi
+  storageClass: ""
+  # The rest is as for a group of workers. With handlers here, a new image restarts the voters.
+  handlers: []
+  resources:
+    requests: {cpu: 500m, memory: 1Gi}
+    limits: {memory: 1Gi}
+
+# Groups of workers by name. Each becomes a Deployment.
+workers: {}
+#  shop:
+#    image: registry.example/shop:1       # required
+#    handlers: [shop]                     # or celeryApp: shop, with celeryQueues: [celery, gpu]
+#    replicas: 3
+#    resources: {limits: {cpu: 2, memory: 2Gi}}
+#    args: [--slots=8, --worker-memory-mb=400]
+#    annotations: {}                      # of the pods
+#    # Further fields of the pod's spec and of the container. A list is appended, and anything else is replaced.
+#    pod: {nodeSelector: {pool: tasks}}
+#    container: {envFrom: [{secretRef: {name: shop}}]}
+#    # With KEDA and `monitoring`, in place of replicas: one worker for each workSeconds of work of these handlers.
+#    autoscaling: {prometheus: "http://prometheus.monitoring:9090", handlers: "resize|transcode", min: 1, max: 20, workSeconds: 60}
+
+# Helm generates the certificate and the tokens, unless you name their source.
+tls:
+  secret: "" # with ca.crt, tls.crt and tls.key
+  issuerRef: {} # of cert-manager, such as {name: shop-ca, kind: Issuer}
+tokens:
+  secret: "" # with operate, submit, read, workers and tokens
+
+backup:
+  claim: "" # an existing PersistentVolumeClaim; enables backups
+  schedule: "17 * * * *"
+  keep: 48
+
+monitoring: # a PodMonitor and the alerts, for the Prometheus Operator
+  enabled: false
+  labels: {} # by which your Prometheus selects them
+
+ingress: # for the web UI and the HTTP API
+  host: "" # enables it
+  className: ""
+  tlsSecret: ""
+  annotations: {} # must make the controller connect with HTTPS
+
+networkPolicy:
+  enabled: false
+  clients: [] # the peers that may reach the API and the web UI, including Prometheus and the ingress controller
+
+strimzi: # KafkaTopics, and a KafkaUser named NAMESPACE-NAME
+  cluster: "" # the name of the Kafka resource; enables them
+  namespace: "" # that Strimzi watches; by default the release's
+  replicas: 3
+  authentication: scram-sha-512 # or tls; "" creates no user

@@ -1,0 +1,63 @@
+"""Gives the plain manifest and all optional resources to a real API server. No pod runs.
+
+`test_kubernetes.py` runs this module in private namespaces, with a folder and the custom resource definitions.
+"""
+
+import sys
+from pathlib import Path
+
+from quorate.cluster.values.configuration.api_roles import read_callers
+from quorate.consensus import TlsFiles, certificate_end
+from tests.integration.kubernetes.control_plane import ControlPlane, commands_of
+from tests.integration.machines.machines import run
+from tests.waiting import until
+
+CHART, EVERYTHING = "examples/deploy/chart", "tests/integration/kubernetes/everything.yaml"
+
+
+def apply_the_plain_manifest(kube, folder):
+    folder.mkdir()
+    for command in commands_of("kubernetes.md", "Without Helm"):
+        kube.run(command, cwd=folder)
+    node = "quorate-2.quorate.shop.svc:7000"
+    assert certificate_end(TlsFiles.of_node(folder, node), node)
+    assert len(read_callers((folder / "tokens/tokens").read_text(), "tokens")) == 3
+    kube.run("kubectl apply --validate=strict -f examples/deploy/kubernetes.yaml")
+    counts = {"voter": 3, "worker": 3, "updater": 1}
+    until(lambda: {name: len(kube.pods(name)) for name in counts} == counts, "restricted Pod Security admits all pods")
+    for volume in (volume for name in counts for pod in kube.pods(name).values() for volume in pod["spec"]["volumes"]):
+        if secret := volume.get("secret"):
+            keys = kube.get(f"/api/v1/namespaces/shop/secrets/{secret['secretName']}")["data"]
+            assert {item["key"] for item in secret.get("items", ())} <= set(keys) - {"ca.key"}
+
+
+def install_everything(kube, definitions):
+    kube.run(f"kubectl create {' '.join(f'-f {path}' for path in definitions)}")
+    kube.run("kubectl wait --for=condition=established crd --all")
+    kube.create_namespace("staging")
+    release = f"tasks {CHART} --namespace staging -f {EVERYTHING}"
+    accepted = kube.run(f"helm template {release} | kubectl create -n staging --dry-run=server --validate=strict -f -")
+    kinds = {line.partition("/")[0].partition(".")[0] for line in accepted.splitlines()}
+    assert kinds >= {
+        "certificate",
+        "scaledobject",
+        "podmonitor",
+        "prometheusrule",
+        "ingress",
+        "networkpolicy",
+        "cronjob",
+    }
+    kube.run(f"helm install {release}")
+    assert "could cost the quorum" in kube.run(f"helm upgrade {release} --set voters.count=3", is_refused=True)
+    kube.run(f"helm upgrade {release} --set voters.count=3,voters.shrink=true")
+
+
+def main(folder, definitions):
+    run("ip link set lo up")
+    kube = ControlPlane(folder, "127.0.0.1")
+    apply_the_plain_manifest(kube, folder / "secrets")
+    install_everything(kube, definitions)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), sys.argv[2:])

@@ -1,0 +1,156 @@
+"""What the Helm chart renders for given values."""
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from examples.deploy.generate import FOLDER, generated_files
+from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, reverted_settings, wanted_settings
+from quorate.cluster.node.results.result_index import slack_s
+from quorate.cluster.values.log.topics import all_groups, all_topics, owner_topic, partitions_of
+from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_MAX
+
+pytestmark = pytest.mark.integration
+
+EXAMPLE, EVERYTHING = FOLDER / "values.yaml", Path(__file__).with_name("everything.yaml")
+
+
+@pytest.fixture(autouse=True)
+def _needs_helm():
+    if shutil.which("helm") is None:
+        pytest.skip("Helm is not installed")
+
+
+def template(values, *options, release="quorate", namespace="shop"):
+    command = ["helm", "template", release, FOLDER / "chart", "--namespace", namespace, "--values", values, *options]
+    return subprocess.run(command, capture_output=True, text=True)
+
+
+def render(*arguments, **names):
+    """Return the resources by kind and name."""
+    done = template(*arguments, **names)
+    assert done.returncode == 0, done.stderr
+    return {(each["kind"], each["metadata"]["name"]): each for each in yaml.safe_load_all(done.stdout) if each}
+
+
+def pod_of(resource):
+    return resource["spec"]["template"]["spec"]
+
+
+def options_of(resource):
+    return dict(word.partition("=")[::2] for word in pod_of(resource)["containers"][0]["args"])
+
+
+def test_the_generated_files_are_current():
+    assert [path.name for path, text in generated_files() if path.read_text() != text] == [], "run `make manifest`"
+
+
+def test_no_change_of_the_workers_touches_the_voters_or_the_updater():
+    before = render(EVERYTHING)
+    without = render(EVERYTHING, "--set", "workers.shop=null,workers.gpu=null")
+    changed = render(EVERYTHING, "--set", "workers.shop.image=other,workers.new.image=new,workers.new.celeryApp=new")
+    assert ("Deployment", "quorate-workers-shop") not in without
+    for name in (("StatefulSet", "quorate"), ("Deployment", "quorate-updater")):
+        assert before[name] == without[name] == changed[name]
+
+
+def test_workers_get_neither_the_voters_key_nor_the_operate_token_nor_a_service_account():
+    pod = pod_of(render(EXAMPLE)["Deployment", "quorate-workers-shop"])
+    assert [item["key"] for volume in pod["volumes"] if "secret" in volume for item in volume["secret"]["items"]] == [
+        "ca.crt"
+    ]
+    sources = [variable.get("valueFrom", {}) for variable in pod["containers"][0]["env"]]
+    assert {source["secretKeyRef"]["key"] for source in sources if "secretKeyRef" in source} == {"submit", "workers"}
+    assert pod["automountServiceAccountToken"] is False
+
+
+def test_a_group_extends_the_lists_of_its_own_pod_only():
+    resources = render(EVERYTHING)
+    gpu, shop = (resources["Deployment", f"quorate-workers-{name}"] for name in ("gpu", "shop"))
+    assert [volume["name"] for volume in pod_of(gpu)["volumes"]] == ["tmp", "tls", "models"]
+    assert [volume["name"] for volume in pod_of(shop)["volumes"]] == ["tmp", "tls"]
+    assert (
+        options_of(gpu).items() >= {"--celery-app": "models", "--celery-queues": "gpu,celery", "--slots": "1"}.items()
+    )
+    assert (shop["spec"]["replicas"], "replicas" in gpu["spec"]) == (0, False)
+
+
+def test_kafka_properties_keep_their_values():
+    variables = pod_of(render(EVERYTHING)["StatefulSet", "quorate"])["containers"][0]["env"]
+    assert {"name": "QUORATE_KAFKA_FETCH_MAX_BYTES", "value": "52428800"} in variables
+
+
+def test_releases_share_neither_topics_nor_cluster_scoped_names():
+    prefixes, policies = set(), set()
+    for release, namespace in (("quorate", "shop"), ("quorate", "staging"), ("mail", "shop")):
+        resources = render(EXAMPLE, release=release, namespace=namespace)
+        [options] = [options_of(each) for (kind, _), each in resources.items() if kind == "StatefulSet"]
+        assert "--strict-takeover" in options
+        prefixes.add(options["--prefix"].replace("$(NAMESPACE)", namespace))
+        policies |= {name for kind, name in resources if kind == "ValidatingAdmissionPolicy"}
+    assert len(prefixes) == len(policies) == 3
+
+
+def test_pods_have_time_for_a_graceful_shutdown():
+    resources = render(EXAMPLE, "--set", "graceSeconds=3600")
+    for name, margin_s in ((("StatefulSet", "quorate"), 25), (("Deployment", "quorate-workers-shop"), 15)):
+        assert options_of(resources[name])["--grace-s"] == "3600"
+        assert pod_of(resources[name])["terminationGracePeriodSeconds"] == 3600 + margin_s
+
+
+def test_the_example_has_the_images_user_and_a_memory_limit_that_protects_the_container():
+    workers = render(EXAMPLE)["Deployment", "quorate-workers-shop"]
+    security = pod_of(workers)["securityContext"]
+    assert f"USER {security['runAsUser']}" in (FOLDER / "Dockerfile").read_text().splitlines()
+    limit_bytes = int(pod_of(workers)["containers"][0]["resources"]["limits"]["memory"].removesuffix("Gi")) << 30
+    assert int(options_of(workers)["--worker-memory-mb"]) * 1_000_000 <= (1 - MEMORY_SHARE_MAX) * limit_bytes
+
+
+@pytest.mark.parametrize(("voters", "replicas", "ttl_s"), [(3, 3, 86_400), (7, 1, 60), (5, 3, 2_592_001)])
+def test_strimzi_has_no_setting_to_revert_and_grants_access_to_everything(voters, replicas, ttl_s):
+    values = f"strimzi.cluster=main,strimzi.replicas={replicas},voters.count={voters},resultTtlSeconds={ttl_s}"
+    resources, prefix = render(EXAMPLE, "--set", values), "shop.quorate"
+    topics = {each["spec"]["topicName"]: each for (kind, _), each in resources.items() if kind == "KafkaTopic"}
+    assert set(topics) == {*all_topics(prefix), owner_topic(prefix)}
+    for name, topic in topics.items():
+        present = {SIZE_LIMIT: "1048588", "min.insync.replicas": "1"} | topic["spec"]["config"]  # the broker's defaults
+        assert reverted_settings(name, replicas, present, int(1000 * (ttl_s + slack_s(ttl_s)))) == {}
+        assert wanted_settings(name, replicas).keys() <= present.keys()
+        assert (topic["spec"]["partitions"], topic["spec"]["replicas"]) == (partitions_of(name, voters), replicas)
+        assert topic["metadata"]["annotations"] == {"helm.sh/resource-policy": "keep"}
+    acls = resources["KafkaUser", "shop-quorate"]["spec"]["authorization"]["acls"]
+    granted = {acl["resource"]["type"]: acl["resource"]["name"] for acl in acls}
+    assert granted == {"topic": f"{prefix}.", "group": f"{prefix}."}
+    assert all(group.startswith(granted["group"]) for group in all_groups(prefix))
+
+
+@pytest.mark.parametrize(
+    ("values", "named"),
+    [
+        ("image=", "image"),
+        ("voters.count=4", "count"),
+        ("voters.replicas=5", "replicas"),
+        ("kafka.brokers={kafka://k:9092}", "brokers"),
+        ("workers.mail.handlers={mail}", "image"),
+        ("workers.mail.image=mail", "handlers"),
+        ("workers.Mail.image=mail,workers.Mail.celeryApp=mail", "Mail"),
+        (
+            "workers.shop.autoscaling.max=3,workers.shop.autoscaling.handlers=a,workers.shop.autoscaling.prometheus=p",
+            "monitoring",
+        ),
+    ],
+)
+def test_wrong_values_are_refused_by_name(values, named):
+    done = template(EXAMPLE, "--set", values)
+    assert done.returncode != 0
+    assert named in done.stderr
+
+
+def test_the_schema_and_the_default_values_have_the_same_names():
+    schema = json.loads((FOLDER / "chart/values.schema.json").read_text())["properties"]
+    defaults = yaml.safe_load((FOLDER / "chart/values.yaml").read_text())
+    assert set(defaults) == set(schema) - {"global", "enabled"}  # which a parent chart passes
