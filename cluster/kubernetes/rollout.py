@@ -46,6 +46,13 @@ def is_finished(pods: Sequence[Pod], replicas: int) -> bool:
     return len(pods) == replicas and all(pod.is_ready and not (pod.is_outdated or pod.is_terminating) for pod in pods)
 
 
+def shows_quorum(members: Sequence[MemberView]) -> bool:
+    """Return whether the node with this view of the Raft group is connected to the leader and to a quorum."""
+    voters = [member for member in members if not member.without_vote]
+    connected = [voter for voter in voters if voter.connected]
+    return any(voter.is_leader for voter in connected) and 2 * len(connected) > len(voters)
+
+
 def next_step(pods: Sequence[Pod], replicas: int, members: Sequence[MemberView]) -> Step:
     """Return the next step. `members` is the Raft group as one node sees it, and is empty if no node has answered."""
     outdated = [pod for pod in pods if pod.is_outdated and not pod.is_terminating]
@@ -53,14 +60,14 @@ def next_step(pods: Sequence[Pod], replicas: int, members: Sequence[MemberView])
         return Step((), "waiting for the new pods to become ready")
     voters = [member for member in members if not member.without_vote]
     connected = {_pod_name(voter) for voter in voters if voter.connected}
-    leader = next((_pod_name(voter) for voter in voters if voter.is_leader and voter.connected), None)
-    if leader is not None and 2 * len(connected) > len(voters):
+    leader = next((_pod_name(voter) for voter in voters if voter.is_leader), None)
+    if shows_quorum(members):
         if down := [pod for pod in outdated if not pod.is_ready and pod.name not in connected]:
             return Step(down, "it is not ready, and the cluster has a quorum without it")
     elif members or not all(pod.is_ready for pod in pods):
         return _without_quorum(pods, outdated)
     # If no node answers although all pods are ready, as after a change of the tokens, readiness alone has to decide.
-    chosen = min(reversed(outdated), key=lambda pod: (pod.is_ready, pod.name == leader))
+    chosen = min(reversed(outdated), key=lambda pod: (pod.name in connected, pod.is_ready, pod.name == leader))
     if absent := sorted({_pod_name(voter) for voter in voters} - connected - {chosen.name}):
         return Step((), f"waiting for {', '.join(absent)} to connect to the other voters")
     if len(pods) < replicas or any(pod.is_terminating for pod in pods):

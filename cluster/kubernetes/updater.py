@@ -3,22 +3,24 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Sequence
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kubernetes.api import StatefulSet
-from quorate.cluster.kubernetes.rollout import is_finished, next_step
+from quorate.cluster.kubernetes.rollout import is_finished, next_step, shows_quorum
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.cluster.values.views import MemberView
+
+ASK_S = 3.0  # for each node's answer
 
 _log = logging.getLogger(__name__)
 
 
 class Updater:
-    """Replaces the outdated pods of `voters`. `new_client` returns a client for their API."""
+    """Replaces the outdated pods of `voters`. `addresses` are those of their API."""
 
-    def __init__(self, voters: StatefulSet, new_client: Callable[[], Client]) -> None:
-        self._voters, self._new_client = voters, new_client
+    def __init__(self, voters: StatefulSet, addresses: Sequence[str]) -> None:
+        self._voters, self._addresses = voters, addresses
         self._has_finished = False
         self._waits_for = "it is starting"
 
@@ -55,9 +57,14 @@ class Updater:
         return f"{', '.join(pod.name for pod in step.replace)} was removed" if step.replace else step.why + trouble
 
     def _members(self) -> tuple[list[MemberView], str]:
-        """Return the Raft group, or else a clause that says why it is unknown. A new client reads a renewed CA."""
-        try:
-            with self._new_client() as client:
-                return client.members(), ""
-        except QuorateError as error:
-            return [], f" (the voters could not be asked: {error})"
+        """Return the Raft group, if possible as seen by a node that has a quorum, or else a clause that says why not."""
+        members, trouble = list[MemberView](), ""
+        for address in self._addresses:
+            try:
+                with Client(address, timeout_s=ASK_S) as client:  # a new client reads a renewed CA
+                    members = client.members()
+            except QuorateError as error:
+                trouble = f" (no voter could be asked: {error})"
+            if shows_quorum(members):
+                break
+        return members, "" if members else trouble

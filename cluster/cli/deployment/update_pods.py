@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 import signal
-from functools import partial
 from typing import Annotated
 
 import typer
 
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.outcome import ApiOption, reporting_errors
-from quorate.cluster.client.client import Client
+from quorate.cluster.client.api_access import api_access
 from quorate.cluster.stop_flag import StopFlag
 from quorate.executor.internal_api import LogForm
 
 STEP_S = 2.0
-ASK_S = 10.0  # for a node's answer; long enough to get past silent nodes
 
 
 def update_pods(
@@ -37,9 +35,9 @@ def update_pods(
 
     log_to_stderr(log)
     with reporting_errors():
-        voters, new_client = StatefulSet(statefulset), partial(Client, api or "", timeout_s=ASK_S)
-        new_client().close()  # refuses wrong addresses and credentials now, not in the first rollout
-        updater, stop = Updater(voters, new_client), StopFlag()
+        voters = StatefulSet(statefulset)
+        addresses, _ = api_access(api or "", "", "", "")  # also refuses unusable credentials
+        updater, stop = Updater(voters, addresses), StopFlag()
         for signum in (signal.SIGTERM, signal.SIGINT):
             signal.signal(signum, stop.set)
         with serving_probes(probes, updater.why_not_ready):
