@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from quorate.executor.checks.sql_text import commits_itself as commits_itself
     from quorate.executor.checks.sql_text import is_sqlite as is_sqlite
     from quorate.executor.engine.check_outcome import check_outcome as check_outcome
+    from quorate.executor.engine.source_versions import SHARED_VERSION as SHARED_VERSION
     from quorate.executor.errors import ValueLost as ValueLost
     from quorate.executor.errors import needs_linux as needs_linux
     from quorate.executor.handlers.annotated_parameters import encode_for as encode_for
@@ -132,6 +133,7 @@ _NAMES = {  # module -> the names that it provides
     "handlers.entry_points": ("entry_points",),
     "handlers.guarantee": ("check_name",),
     "handlers.hooks": ("CHECK_VARIABLE", "is_checking", "on_modules_loaded"),
+    "engine.source_versions": ("SHARED_VERSION",),
     "handlers.limit": ("WORKER_CONCURRENCY", "CLUSTER", "NAME_RULE", "NODE", "SIZE_MAX", "TENANT", "is_limit_name"),
     "handlers.outer_decorators": ("RunnableHandlers",),
     "handlers.parameter_types": ("ParameterTypes",),

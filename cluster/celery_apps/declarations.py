@@ -13,7 +13,7 @@ from quorate.cluster.celery_apps.messages import ENDED, OPTIONS, REVOCATION, Pac
 from quorate.cluster.celery_apps.task_runs import QueuedTask, TaskRun
 from quorate.cluster.values.task import CELERY_MESSAGE
 from quorate.executor import Context, Guarantee, HandlerError, Limit, Retry, TaskDied, checks, handler
-from quorate.executor.internal_api import DEATHS, WORKER_CONCURRENCY, as_check, load_check
+from quorate.executor.internal_api import DEATHS, SHARED_VERSION, WORKER_CONCURRENCY, as_check, load_check
 
 # The options of `@handler` that a Celery task may declare. Celery has its own retries and time limits.
 HANDLER_OPTIONS = frozenset(
@@ -24,7 +24,7 @@ HANDLER_OPTIONS = frozenset(
 
 def declare_all(worker: Any, broker: Broker) -> None:
     """Declare each task on each queue that Celery's `WorkController` has selected. Raises `HandlerError`."""
-    handler(name=REVOCATION, guarantee=Guarantee.AT_LEAST_ONCE)(_revocation)
+    handler(name=REVOCATION, version=SHARED_VERSION, guarantee=Guarantee.AT_LEAST_ONCE)(_revocation)
     for queue in worker.app.amqp.queues.consume_from:
         _declare_queue(worker, broker, queue)
 

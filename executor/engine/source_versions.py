@@ -26,6 +26,7 @@ from quorate.executor.handlers.source import PLAIN, Kind, Source
 
 RUNS = 5  # this many consecutive failures indicate a broken handler rather than bad tasks
 TRIAL_S = 60.0
+SHARED_VERSION = "shared"  # marks a handler that is the same in every source, so that having it twice is no conflict
 
 
 class SourceState(StrEnum):
@@ -269,6 +270,8 @@ class SourceVersions:
                 if owner == entry.current:
                     if entry.reported_duplicates.pop(handler.name, None) == entry.why:
                         entry.why = ""
+                elif handler.version == SHARED_VERSION:
+                    continue
                 elif handler.name not in entry.reported_duplicates and not entry.lacks_workers:
                     why = f"handler {handler.name!r} is ignored, because {owner} already has a handler with that name"
                     entry.reported_duplicates[handler.name] = why

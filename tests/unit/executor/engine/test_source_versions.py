@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from quorate.executor.engine.source_versions import RUNS, TRIAL_S, SourceState, SourceVersions
+from quorate.executor.engine.source_versions import RUNS, SHARED_VERSION, TRIAL_S, SourceState, SourceVersions
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Kind, Source, of_modules
 from quorate.executor.values.task import Form
@@ -102,6 +102,14 @@ def test_of_two_handlers_of_one_name_the_source_given_first_has_it_whoever_is_lo
     assert sources.errors == [
         "handlers of images: handler 'both' is ignored, because modules 1 already has a handler with that name"
     ]
+
+
+def test_a_handler_that_every_celery_group_declares_is_no_conflict() -> None:
+    sources = SourceVersions(SHOP)
+    sources.add(IMAGES)
+    for source in (SHOP, IMAGES):
+        sources.loaded(source, [Handler(name="both", version=SHARED_VERSION)], 0.0)
+    assert (names(sources), sources.errors) == ({"modules": ("both",), "images": ()}, [])
 
 
 def test_a_source_that_cannot_be_loaded_is_told_once_and_costs_the_others_nothing() -> None:
