@@ -37,7 +37,8 @@ from quorate.cluster.local.node_command import HOST, QUORATE
 from quorate.consensus import make_authority, make_node_certificate
 
 VOTERS = WORKERS = 3
-PHASES_S = {50: (12.0, 10.0), 200: (3.0, 8.0), 0: (4.0, 6.0)}  # by rate: the warm-up and the measurement
+# By rate: the warm-up and the measurement. The highest rate is last, because it can leave a backlog.
+PHASES_S = {50: (12.0, 15.0), 10: (2.0, 15.0), 0: (4.0, 6.0), 200: (3.0, 6.0)}
 QUICK_SHARE = 0.15  # of each phase
 READY_S = 30.0
 UNITS = {"rate": "1/s", "cores": "cores", "ms": "ms", "mb": "MB"}  # by a name's last word
