@@ -19,7 +19,7 @@ voters:
   shrink: false # allows a lower count, after `quorate member remove`
   requireZones: false # leave a voter pending instead of spreading unevenly over zones
   scaleGuard: true # a cluster-scoped policy that refuses to scale below the count
-  storage: 10Gi
+  storage: 10Gi # this and the class cannot be changed by an upgrade
   storageClass: ""
   # The rest is as for a group of workers. With handlers here, a new image restarts the voters.
   handlers: []
@@ -36,7 +36,8 @@ workers: {}
 #    resources: {limits: {cpu: 2, memory: 2Gi}}
 #    args: [--slots=8, --worker-memory-mb=400]
 #    annotations: {}                      # of the pods
-#    # Further fields of the pod's spec and of the container. A list is appended, and anything else is replaced.
+#    # Further fields of the pod's spec and of the container. List items are appended, or replace those with the same
+#    # name. A map's keys are set, or removed by "": pod: {securityContext: {runAsUser: ""}}
 #    pod: {nodeSelector: {pool: tasks}}
 #    container: {envFrom: [{secretRef: {name: shop}}]}
 #    # With KEDA and `monitoring`, in place of replicas: one worker for each workSeconds of work of these handlers.

@@ -11,7 +11,11 @@ voters:
   storageClass: fast
   celeryApp: shop
   annotations: {example.com/team: shop}
-  pod: {nodeSelector: {pool: tasks}}
+  pod:
+    securityContext: {runAsUser: 1000, runAsGroup: ""}
+    affinity:
+      nodeAffinity:
+        requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: tasks, operator: Exists}]}]}
 workers:
   shop: {image: registry.example/shop:1, handlers: [shop, billing], replicas: 0}
   gpu:
@@ -21,7 +25,9 @@ workers:
     args: [--slots=1]
     resources: {limits: {cpu: 4, memory: 16Gi, nvidia.com/gpu: 1}}
     pod: {volumes: [{name: models, persistentVolumeClaim: {claimName: models}}]}
-    container: {env: [{name: MODEL, value: large}], volumeMounts: [{name: models, mountPath: /models}]}
+    container:
+      env: [{name: MODEL, value: large}, {name: XDG_CACHE_HOME, value: /models}]
+      volumeMounts: [{name: models, mountPath: /models}]
     autoscaling: {prometheus: "http://prometheus:9090", handlers: 'models\..*@gpu', min: 0, max: 20}
 tls: {issuerRef: {name: shop-ca, kind: Issuer}}
 backup: {claim: backups}

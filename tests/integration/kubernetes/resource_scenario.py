@@ -31,6 +31,16 @@ def apply_the_plain_manifest(kube, folder):
             assert {item["key"] for item in secret.get("items", ())} <= set(keys) - {"ca.key"}
 
 
+def scale_the_voters(kube):
+    patch = 'kubectl patch statefulset/quorate -p \'{"spec": {"replicas": 1}}\''
+    until(
+        lambda: "could cost the quorum" in kube.run(f"{patch} --dry-run=server 2>&1 || true"), "the policy is in force"
+    )
+    assert "could cost the quorum" in kube.run("kubectl scale statefulset/quorate --replicas=2", is_refused=True)
+    for replicas in (4, 0, 3):
+        kube.run(f"kubectl scale statefulset/quorate --replicas={replicas}")
+
+
 def install_everything(kube, definitions):
     kube.run(f"kubectl create {' '.join(f'-f {path}' for path in definitions)}")
     kube.run("kubectl wait --for=condition=established crd --all")
@@ -56,6 +66,7 @@ def main(folder, definitions):
     run("ip link set lo up")
     kube = ControlPlane(folder, "127.0.0.1")
     apply_the_plain_manifest(kube, folder / "secrets")
+    scale_the_voters(kube)
     install_everything(kube, definitions)
 
 

@@ -79,6 +79,16 @@ def test_a_group_extends_the_lists_of_its_own_pod_only():
     assert (shop["spec"]["replicas"], "replicas" in gpu["spec"]) == (0, False)
 
 
+def test_added_fields_keep_the_safe_defaults_beside_them():
+    resources = render(EVERYTHING)
+    voter = pod_of(resources["StatefulSet", "quorate"])
+    assert set(voter["affinity"]) == {"nodeAffinity", "podAntiAffinity"}
+    assert voter["securityContext"].items() >= {"runAsUser": 1000, "runAsNonRoot": True, "fsGroup": 10001}.items()
+    assert "runAsGroup" not in voter["securityContext"]
+    variables = pod_of(resources["Deployment", "quorate-workers-gpu"])["containers"][0]["env"]
+    assert [each["value"] for each in variables if each["name"] == "XDG_CACHE_HOME"] == ["/models"]
+
+
 def test_kafka_properties_keep_their_values():
     variables = pod_of(render(EVERYTHING)["StatefulSet", "quorate"])["containers"][0]["env"]
     assert {"name": "QUORATE_KAFKA_FETCH_MAX_BYTES", "value": "52428800"} in variables

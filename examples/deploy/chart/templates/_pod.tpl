@@ -3,6 +3,7 @@
 - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
 - {name: QUORATE_API, value: {{ include "quorate.addresses" (list (first .) 7001) | quote }}}
+- {name: XDG_CACHE_HOME, value: /tmp/cache} # the home directory is read-only
 - {name: QUORATE_CA, value: /etc/quorate/tls/ca.crt}
 - {name: QUORATE_TOKEN, valueFrom: {secretKeyRef: {name: {{ include "quorate.tokensSecret" (first .) | quote }}, key: {{ last . }}}}}
 {{- end }}
@@ -29,14 +30,28 @@ readinessProbe: {httpGet: {path: /readyz, port: 7010}, periodSeconds: 2, timeout
 {{- end }}
 {{- end }}
 
-{{/* Adds the fields of one map to another: lists are appended, and other fields replaced. Takes (list TARGET FIELDS). */}}
+{{/*
+Adds fields to a pod's spec or a container. Takes (list TARGET FIELDS).
+The items of a list are appended, and replace those with the same name. The keys of a map are set, or removed by "".
+*/}}
 {{- define "quorate.extend" -}}
 {{- $target := first . -}}
 {{- range $field, $value := last . -}}
-{{- if and (kindIs "slice" $value) (hasKey $target $field) -}}
-{{- $value = concat (get $target $field) $value -}}
-{{- end -}}
-{{- $_ := set $target $field $value -}}
+  {{- $old := get $target $field -}}
+  {{- if and (kindIs "slice" $value) (kindIs "slice" $old) -}}
+    {{- $names := list -}}
+    {{- range $value }}{{ if kindIs "map" . }}{{ $names = append $names .name | compact }}{{ end }}{{ end -}}
+    {{- $kept := list -}}
+    {{- range $old }}{{ if not (and (kindIs "map" .) (has .name $names)) }}{{ $kept = append $kept . }}{{ end }}{{ end -}}
+    {{- $value = concat $kept $value -}}
+  {{- else if and (kindIs "map" $value) (kindIs "map" $old) -}}
+    {{- range $key, $item := $value -}}
+      {{- $_ := set $old $key $item -}}
+      {{- if eq (toJson $item) `""` }}{{ $_ := unset $old $key }}{{ end -}}
+    {{- end -}}
+    {{- $value = $old -}}
+  {{- end -}}
+  {{- $_ := set $target $field $value -}}
 {{- end -}}
 {{- end }}
 

@@ -11,10 +11,18 @@ spec:
   matchConstraints:
     namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: {{ quote .Release.Namespace }}}}
     resourceRules:
-      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets/scale], resourceNames: [{{ $name }}]}
+      - {apiGroups: [apps], apiVersions: [v1], operations: [UPDATE], resources: [statefulsets, statefulsets/scale], resourceNames: [{{ $name }}]}
+  variables:
+    # An upgrade may already have changed this policy, so the StatefulSet's own record counts where it is available.
+    - name: voters
+      expression: "int(oldObject.metadata.?annotations[?'quorate.io/voters'].orValue('{{ $count }}'))"
+    - name: replicas
+      expression: "has(object.spec.replicas) ? object.spec.replicas : 0"
+    - name: shrinks
+      expression: "object.metadata.?annotations[?'quorate.io/shrink'].orValue('') == 'true'"
   validations:
-    - expression: "!has(object.spec.replicas) || object.spec.replicas == 0 || object.spec.replicas >= {{ $count }}"
-      message: "the cluster has {{ $count }} voters, and fewer pods could cost the quorum: scale a group of workers instead, or scale to 0 to stop the cluster"
+    - expression: "variables.replicas == 0 || variables.replicas >= variables.voters || variables.shrinks"
+      message: "fewer pods than voters could cost the quorum: scale a group of workers instead, or scale to 0 to stop the cluster"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

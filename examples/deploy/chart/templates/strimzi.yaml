@@ -26,7 +26,9 @@ metadata:
   annotations: {helm.sh/resource-policy: keep} # Strimzi would delete the topic and its tasks with this resource
 spec:
   topicName: {{ $prefix }}.{{ $suffix }}
-  partitions: {{ get $topic.partitions (toString $.Values.voters.count) }}
+  {{- $present := lookup (printf "kafka.strimzi.io/%s" $version) "KafkaTopic" $namespace (printf "%s.%s" $name $suffix) }}
+  {{- /* Kafka cannot remove partitions, so they stay when voters are removed. */}}
+  partitions: {{ max (get $topic.partitions (toString $.Values.voters.count)) (dig "spec" "partitions" 0 $present) }}
   replicas: {{ $replicas }}
   config: {{ toJson $config }}
 {{- end }}

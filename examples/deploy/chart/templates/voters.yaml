@@ -10,7 +10,7 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{ $labels }}
-  annotations: {quorate.io/voters: {{ quote $count }}}
+  annotations: {quorate.io/voters: {{ quote $count }}, quorate.io/shrink: {{ quote .Values.voters.shrink }}}
 spec:
   serviceName: {{ $name }}
   replicas: {{ $count }}
