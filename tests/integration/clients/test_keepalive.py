@@ -17,7 +17,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.rpc import connections
 from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
-from quorate.executor.rpc import RemoteWorker, remote_worker
+from quorate.executor.rpc import RemoteWorker, node_choice
 from quorate.executor.running.remote_workers.grpc_options import PING_EVERY_MS
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
@@ -127,7 +127,7 @@ def test_a_slow_handshake_succeeds(nat: Nat) -> None:
 
 
 def test_a_remote_worker_replaces_a_dropped_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    speed_up(monkeypatch, remote_worker, "CLIENT_OPTIONS", INTERVALS + TIMEOUTS)
+    speed_up(monkeypatch, node_choice, "CLIENT_OPTIONS", INTERVALS + TIMEOUTS)
     harness = ExecutorHarness(())
     try:
         with (
