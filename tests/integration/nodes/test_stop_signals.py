@@ -22,6 +22,8 @@ def on_line(frame, event, argument):
     return on_line
 
 def on_call(frame, event, argument):
+    if frame.f_globals.get("__name__") == "concurrent.futures._base":  # a worker is still starting
+        return None
     return on_line if frame.f_code.co_name == "wait" and frame.f_back.f_code.co_filename.endswith(waiter) else None
 
 waiter = sys.argv.pop(1)
