@@ -6,14 +6,15 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any
 
-from quorate.cluster.node.dispatch import delivery, lender, order_confirmation, upkeep
+from quorate.cluster.node.dispatch import delivery, order_confirmation, upkeep
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.holds import filling
 from quorate.cluster.node.dispatch.holds.this_node import InFlight
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.partition import Partition
 from quorate.cluster.node.dispatch.instructions import Copy, Instruction
+from quorate.cluster.node.dispatch.loans import lender
 from quorate.cluster.node.dispatch.ordering import Ordering
-from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.lifecycle.record_classifier import RecordClassifier
 from quorate.cluster.node.ordering.key_list import KeyList

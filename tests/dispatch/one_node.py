@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any, TypeVar
 
 from quorate.cluster.node.dispatch.instructions import Instruction
-from quorate.cluster.node.dispatch.loan_messages import Message, encode_message
+from quorate.cluster.node.dispatch.loans.loan_messages import Message, encode_message
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename

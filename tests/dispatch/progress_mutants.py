@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.holds import limiting
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
 from quorate.cluster.node.dispatch.holds.pauses import Pauses
 from quorate.cluster.node.dispatch.holds.workers import Workers
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.log.reasons import Cause, Reason

@@ -11,7 +11,9 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from quorate.cluster.node.dispatch import index, lender, overflow, partition, review, sweep, upkeep
+from quorate.cluster.node.dispatch import review, sweep, upkeep
+from quorate.cluster.node.dispatch.index import index, overflow, partition
+from quorate.cluster.node.dispatch.loans import lender
 from quorate.cluster.node.flow import flow_thread, tasks_in_flight
 from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep

@@ -16,12 +16,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import (
     Deliver,
     Discard,
@@ -31,7 +30,8 @@ from quorate.cluster.node.dispatch.instructions import (
     Permit,
     TierResult,
 )
-from quorate.cluster.node.dispatch.lender import Lender
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
+from quorate.cluster.node.dispatch.loans.lender import Lender
 from quorate.cluster.node.dispatch.sweep import Sweep, may_have_run
 from quorate.cluster.node.permits.account import Take
 from quorate.cluster.node.retries.retry_record import suspicion_of

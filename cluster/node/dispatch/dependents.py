@@ -32,9 +32,9 @@ from quorate.cluster.node.dependencies.verdict import (
 )
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.subqueue import Subqueue, among, select
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Vanished, Watch
-from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.values.dependencies import Dependencies, dependencies_of
 from quorate.cluster.values.formats.envelope import decode_envelope, keys_or_zeros

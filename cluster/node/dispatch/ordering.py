@@ -35,7 +35,7 @@ from itertools import compress
 from typing import NamedTuple
 
 from quorate.cluster.node.counters import add_count
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, Propose
 from quorate.cluster.node.dispatch.order_confirmation import OrderConfirmation
 from quorate.cluster.node.ordering.burst_closing import BurstClosing

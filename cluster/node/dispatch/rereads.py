@@ -18,9 +18,9 @@ from typing import NamedTuple
 
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dispatch.index import Index
-from quorate.cluster.node.dispatch.partition import Partition
-from quorate.cluster.node.dispatch.subqueue import Subqueue
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.partition import Partition
+from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import RANGE_OFFSETS_MAX, Sweep
 from quorate.cluster.values.log.log_events import Fetched, Reread
 from quorate.cluster.values.log.records import RawRecords

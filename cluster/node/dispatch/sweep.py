@@ -28,13 +28,13 @@ from pyroaring import BitMap64
 
 from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.overflow import overflow_of
+from quorate.cluster.node.dispatch.index.partition import Partition
+from quorate.cluster.node.dispatch.index.subqueue import Subqueue, among, select
 from quorate.cluster.node.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
 from quorate.cluster.node.dispatch.ordering import Ordering
-from quorate.cluster.node.dispatch.overflow import overflow_of
-from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.renamed_task import renamed
-from quorate.cluster.node.dispatch.subqueue import Subqueue, among, select
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros, revision_of
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of

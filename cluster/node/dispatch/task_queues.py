@@ -24,14 +24,14 @@ from dataclasses import replace
 from functools import partial
 from typing import assert_never
 
-from quorate.cluster.node.dispatch import loan_messages as loans
-from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dependents import Dependents
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.held import HeldRecords
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.partition import Partition
+from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.instructions import (
     Copy,
     Discard,
@@ -43,12 +43,12 @@ from quorate.cluster.node.dispatch.instructions import (
     Slots,
     TierResult,
 )
-from quorate.cluster.node.dispatch.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
+from quorate.cluster.node.dispatch.loans import loan_messages as loans
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
+from quorate.cluster.node.dispatch.loans.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
 from quorate.cluster.node.dispatch.ordering import Ordering
-from quorate.cluster.node.dispatch.partition import Partition
 from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads, UnreadDependents
 from quorate.cluster.node.dispatch.review import Review
-from quorate.cluster.node.dispatch.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.node.dispatch.upkeep import Upkeep
 from quorate.cluster.values.formats.envelope import keys_or_zeros

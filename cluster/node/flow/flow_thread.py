@@ -51,7 +51,7 @@ from quorate.cluster.node.dispatch.instructions import (
     Watch,
     Withdraw,
 )
-from quorate.cluster.node.dispatch.loan_messages import encode_message
+from quorate.cluster.node.dispatch.loans.loan_messages import encode_message
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.inbox import (
     CostCorrections,

@@ -18,7 +18,7 @@ import math
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 
-from quorate.cluster.node.dispatch.loan_messages import Awaited
+from quorate.cluster.node.dispatch.loans.loan_messages import Awaited
 from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.executor import Guarantee, Outcome
 

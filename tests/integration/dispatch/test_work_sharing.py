@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 import pytest
 
-from quorate.cluster.node.dispatch.lender import INLINE_BYTES_MAX
+from quorate.cluster.node.dispatch.loans.lender import INLINE_BYTES_MAX
 from quorate.cluster.values.log.topics import PARTITIONS
 from tests.integration.dispatch.queued_cluster import WITHIN_S, QueuedCluster
 from tests.waiting import until

@@ -14,7 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dispatch.loan_messages import decode_message
+from quorate.cluster.node.dispatch.loans.loan_messages import decode_message
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, KEY_MAX, decode_runs

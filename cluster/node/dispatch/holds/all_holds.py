@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Generator, Iterator, Sequence
 
-from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.holds.filling import Filling
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
@@ -15,8 +14,9 @@ from quorate.cluster.node.dispatch.holds.tally import Tally, local_reason
 from quorate.cluster.node.dispatch.holds.this_node import Availability, InFlight
 from quorate.cluster.node.dispatch.holds.turns import EARLIER_TASKS, Turns
 from quorate.cluster.node.dispatch.holds.workers import Workers
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.values.log.queues import IndexSummary, QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting

@@ -15,11 +15,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
-from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.instructions import NodeState
-from quorate.cluster.node.dispatch.subqueue import Subqueue
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.retries.retry_record import failures_of, setbacks_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope

@@ -23,11 +23,11 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 
-from quorate.cluster.node.dispatch.borrower import Borrower
 from quorate.cluster.node.dispatch.holds.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, RequestPermits, Slots, Withdraw
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.permits.account import Take
 from quorate.cluster.node.permits.limit_reasons import UPGRADE, detailed_reason, reason_of
 from quorate.cluster.node.permits.needs import Need, needs_of

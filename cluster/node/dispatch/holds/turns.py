@@ -11,10 +11,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from quorate.cluster.node.dispatch.borrower import ASK_TIMEOUT_S
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.instructions import Slots
-from quorate.cluster.node.dispatch.loan_messages import Ask
+from quorate.cluster.node.dispatch.loans.borrower import ASK_TIMEOUT_S
+from quorate.cluster.node.dispatch.loans.loan_messages import Ask
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.needs import Need

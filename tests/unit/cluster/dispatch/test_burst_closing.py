@@ -9,7 +9,7 @@ import pytest
 
 from quorate import Limit
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Propose, RequestPermits, Send
-from quorate.cluster.node.dispatch.loan_messages import Ask, Loan, decode_message
+from quorate.cluster.node.dispatch.loans.loan_messages import Ask, Loan, decode_message
 from quorate.cluster.node.ordering import bursts
 from quorate.cluster.values.formats.envelope import ORDER, REVISION, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of

@@ -8,7 +8,7 @@ import pytest
 
 from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Send, TierResult
-from quorate.cluster.node.dispatch.loan_messages import Ask, Loan, Offers, decode_message
+from quorate.cluster.node.dispatch.loans.loan_messages import Ask, Loan, Offers, decode_message
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.formats.envelope import FAILURES, Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of

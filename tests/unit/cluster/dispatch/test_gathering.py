@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import msgpack
 import pytest
 
-from quorate.cluster.node.dispatch.loan_messages import Awaited, decode_message, encode_message
+from quorate.cluster.node.dispatch.loans.loan_messages import Awaited, decode_message, encode_message
 from quorate.cluster.node.flow.gathering import HANDLER_AWAITED_S, RECENT_MAX, SUMMARY_EVERY_S, Gathering
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Guarantee

@@ -7,9 +7,9 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.index.partition import CHECKPOINT_EVERY_S
 from quorate.cluster.node.dispatch.instructions import Deliver, Vanished
-from quorate.cluster.node.dispatch.partition import CHECKPOINT_EVERY_S
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Progress, Reread, Scanned

@@ -11,8 +11,8 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Send
-from quorate.cluster.node.dispatch.lender import OFFERS_PER_HANDLER
-from quorate.cluster.node.dispatch.loan_messages import (
+from quorate.cluster.node.dispatch.loans.lender import OFFERS_PER_HANDLER
+from quorate.cluster.node.dispatch.loans.loan_messages import (
     SILENCE_S,
     Ask,
     Holding,

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from quorate import HandlerError, Limit, Refused, handler
 from quorate.cluster.node.dispatch.instructions import Deliver, RequestPermits
-from quorate.cluster.node.dispatch.loan_messages import Loan, Offers
+from quorate.cluster.node.dispatch.loans.loan_messages import Loan, Offers
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.permits import permits_table

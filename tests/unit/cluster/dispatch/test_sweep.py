@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.cluster.node.dispatch.instructions import Copy, Deliver, Discard
-from quorate.cluster.node.dispatch.loan_messages import Ask, Holding
+from quorate.cluster.node.dispatch.loans.loan_messages import Ask, Holding
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.values.formats.checkpoint import HEAD, encode_checkpoint

@@ -23,10 +23,10 @@ from operator import attrgetter
 
 from pyroaring import BitMap64
 
+from quorate.cluster.node.dispatch.index.overflow import may_overflow, overflow_of
+from quorate.cluster.node.dispatch.index.partition import Partition
+from quorate.cluster.node.dispatch.index.subqueue import PREFETCH_BYTES, PrefetchQueue, Subqueue, among
 from quorate.cluster.node.dispatch.instructions import Vanished
-from quorate.cluster.node.dispatch.overflow import may_overflow, overflow_of
-from quorate.cluster.node.dispatch.partition import Partition
-from quorate.cluster.node.dispatch.subqueue import PREFETCH_BYTES, PrefetchQueue, Subqueue, among
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched, Opened, Scanned
 from quorate.cluster.values.log.queues import (

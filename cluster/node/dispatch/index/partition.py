@@ -18,8 +18,8 @@ from collections.abc import Sequence
 
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dispatch.overflow import UnservedTenants
-from quorate.cluster.node.dispatch.subqueue import Subqueue
+from quorate.cluster.node.dispatch.index.overflow import UnservedTenants
+from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
 from quorate.cluster.values.log.log_events import Opened, Progress
 from quorate.cluster.values.log.queues import OVERFLOW, QueueId

@@ -20,7 +20,7 @@ from dataclasses import dataclass, field
 from itertools import count
 
 from quorate.cluster.node.dispatch.instructions import Send
-from quorate.cluster.node.dispatch.loan_messages import (
+from quorate.cluster.node.dispatch.loans.loan_messages import (
     SILENCE_S,
     STATUS_EVERY_S,
     Ask,

@@ -18,9 +18,9 @@ from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.index import Index
+from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Send
-from quorate.cluster.node.dispatch.loan_messages import (
+from quorate.cluster.node.dispatch.loans.loan_messages import (
     SILENCE_S,
     STATUS_EVERY_S,
     Ask,
