@@ -1,4 +1,4 @@
-"""Scenarios and mutants for the short cuts between tasks: passed turns, reused units, unhurried turns and refunds."""
+"""Scenarios and mutants for the short cuts between tasks: early successors, reused units, unhurried turns and refunds."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def overestimated(seed: int) -> Scenario:
     return Scenario(seed=seed, submits=submits, handlers={PLAIN: {"limits": [HOURLY]}}, changes=[LIFT], nodes=1)
 
 
-def _lend_passed_turns(self: Ordering, *arguments: Any, is_lending: bool = False, **options: Any) -> Any:
+def _lend_early_successors(self: Ordering, *arguments: Any, is_lending: bool = False, **options: Any) -> Any:
     return _take(self, *arguments, **options)
 
 
@@ -96,9 +96,11 @@ def _forget_the_stop(self: RunRules, task: Any, ended: Any) -> None:
 OUT_OF_ORDER, EXCEEDED, LATE = "out of order", "limit exceeded", "started late"
 HAND_ON_MUTANTS = {
     "a-successor-starts-before-the-mark": Mutant(
-        (TasksInFlight, "_hold_back_successors", lambda _, runs, returned: runs), OUT_OF_ORDER, chain
+        (TasksInFlight, "_delay_successors", lambda _, runs, returned: runs), OUT_OF_ORDER, chain
     ),
-    "a-passed-turn-is-lent": Mutant((Ordering, "take", _lend_passed_turns), OUT_OF_ORDER, chain_on_a_drained_owner),
+    "an-early-successor-is-lent": Mutant(
+        (Ordering, "take", _lend_early_successors), OUT_OF_ORDER, chain_on_a_drained_owner
+    ),
     "a-limited-run-has-no-lease": Mutant(
         (TaskPermits, "needs_lease", lambda *_: False), EXCEEDED, cut_off_under_a_limit
     ),

@@ -141,7 +141,7 @@ class Invariants:
         if len(tasks) > (declared.batch.size if declared.batch else 1):
             raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
         for task in tasks:
-            claim = task.lease if node.life.holds(task.key)[0] == task.attempt else 0
+            claim = task.lease if node.life.claim_of(task.key)[0] == task.attempt else 0
             if claim:
                 self._check_claim(task)
             if fault := self.dependencies.fault_at_start(task.key, task.after, node.flow.envelope(task.key)):

@@ -116,13 +116,13 @@ class Node:
         index, lender, borrower = queues._index, queues._lender, queues._borrower
         limiting, account = queues._limiting, queues._limiting.account
         parts = {
-            "tasks": len(tasks) or tasks.life.held_bytes or tasks._driver.starting,
+            "tasks": len(tasks) or tasks.life.in_flight_bytes or tasks._driver.starting,
             "executor": len(self.workers),
             "in flight": queues._in_flight.tasks,
             "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,
-            "held": len(queues._held) or queues._held.counts,
+            "parked": len(queues._parked) or queues._parked.counts,
             "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._counts_by_order,
             "dependents": len(queues._dependents) or queues._dependents.cached_bytes or index.gated or index.unread,
             "lent": lender.keys or lender._loans or any(lender._groups.values()),
@@ -131,7 +131,7 @@ class Node:
             "rereads": queues._rereads._open,
             "permits": len(self.flow._permits) or account._held or account._unconfirmed or bool(account),
             "places": account._places or account._slice_ends_s,
-            "passed turns": tasks.state.predecessors or queues._ordering._passed,
+            "early successors": tasks.state.predecessors or queues._ordering._passed,
             "limiting": list(limiting.waiters)
             or limiting.waiters.ready
             or limiting.waiters._by_subject

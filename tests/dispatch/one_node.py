@@ -89,7 +89,7 @@ class State:
     in_flight: set[int] = field(default_factory=set)
     paused_kinds: set[str] = field(default_factory=set)
     cancelled: int = 0
-    held_bytes: dict[str, int] = field(default_factory=dict)
+    in_flight_bytes: dict[str, int] = field(default_factory=dict)
     batches: dict[str, Batch] = field(default_factory=dict)
     limits_by_handler: dict[str, list[Limit]] = field(default_factory=dict)
     permits: TaskPermits = field(default_factory=lambda: TaskPermits(Account(PermitsTable())))

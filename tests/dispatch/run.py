@@ -38,7 +38,7 @@ THRESHOLDS = (
     (index, "SUSPECTS_MAX", 30),
     (index, "READ_AHEAD", (2, 16)),
     (index, "PROTECTED_S", 0.3),
-    (flow_thread, "HELD_BYTES_MAX", 2 << 20),
+    (flow_thread, "IN_FLIGHT_BYTES_MAX", 2 << 20),
     (suspects, "PROBATION_S", 1.0),
     (run_rules, "CHECK_FOR_S", 2.5),
     (order_upkeep, "SKIP_AFTER_S", 1.0),

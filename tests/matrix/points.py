@@ -64,7 +64,7 @@ CALLS: Final = "cluster/node/lifecycle/ledger_calls.py"
 MARKS: Final = "consensus/ledger/marks.py"
 OFFSETS: Final = "cluster/kafka/consuming/saving.py"
 DELAYS: Final = "cluster/node/delays/delay_flow.py"
-HELD: Final = "cluster/node/dispatch/held.py"
+PARKED: Final = "cluster/node/dispatch/parked.py"
 QUEUES: Final = "cluster/node/dispatch/task_queues.py"
 
 NEVER_RETRIED: Final = "at-most-once tasks are never retried"
@@ -130,6 +130,6 @@ POINTS: Final = (
     _point("after-dead", RULES, "the dead record is stored; the mark was not sent", Course.DEAD),
     _checked("before-doubt", RULES, "the check could not tell for long; the ledger does not know", Course.DOUBT),
     _checked("after-doubt", LIFE, "the key is in doubt; its node has not heard so", Course.DOUBT),
-    _checked("given-back", HELD, "its record is given back, to be held until the doubt is resolved", Course.DOUBT),
+    _checked("given-back", PARKED, "its record is given back, to be parked until the doubt is resolved", Course.DOUBT),
 )
 BY_NAME: Final = {point.name: point for point in POINTS}

@@ -5,7 +5,7 @@ Every node stops those tasks and then sends a *report*, which acknowledges the c
 already started. A node reports under its session. Once all sessions have reported, the tasks can no longer start
 anywhere.
 
-The reporter runs on the flow thread. Each pass through that thread's loop is a *turn*. The thread calls `refresh` at
+The reporter runs on the flow thread. The thread calls `refresh` at
 the start of a turn, and `turn` after it has passed all of that turn's tasks to the executor. No task can therefore
 start after its cancellation was reported.
 """

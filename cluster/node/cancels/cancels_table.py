@@ -12,7 +12,7 @@ cancelled, the task might in fact be running. Cancellation therefore takes three
 
 A key is removed from the table only when both of these are true:
 
-- The key is executed. Until then, any node that reads the task from Kafka finds the key here. It holds the record
+- The key is executed. Until then, any node that reads the task from Kafka finds the key here. It parks the record
   until step 3 and then drops the task, so an unfinished cancellation is not lost.
 - Every open session has acknowledged its change. That way, a lagging node still learns that it must stop the task.
 """

@@ -5,7 +5,7 @@ therefore looks up the task's key in the ledger:
 
 - If the task has already finished or has moved on to a later attempt, the record is completed without running.
 - If the task is running elsewhere, or awaits an operator's decision or the acknowledgments of its cancellation, the
-  record is held outside its queue. The counters call such a record "parked".
+  record is parked outside its queue.
 - Otherwise the record is admitted.
 
 An admitted task with named limits then needs a permit (`holds/limiting.py`). One that will first wait for its check, or
@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.holds.this_node import HANDLER_IN_FLIGHT_MAX
@@ -32,6 +31,7 @@ from quorate.cluster.node.dispatch.instructions import (
 )
 from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.dispatch.loans.lender import Lender
+from quorate.cluster.node.dispatch.parked import ParkedRecords, blocked_keys
 from quorate.cluster.node.dispatch.sweep import Sweep, may_have_run
 from quorate.cluster.node.permits.account import Take
 from quorate.cluster.node.retries.retry_record import suspicion_of
@@ -53,7 +53,7 @@ class Delivery:
     def __init__(
         self,
         index: Index,
-        held: HeldRecords,
+        parked: ParkedRecords,
         borrower: Borrower,
         lender: Lender,
         holds: Holds,
@@ -61,7 +61,7 @@ class Delivery:
         ledger: Ledger,
         node: NodeState,
     ) -> None:
-        self._index, self._held, self._borrower, self._lender = index, held, borrower, lender
+        self._index, self._parked, self._borrower, self._lender = index, parked, borrower, lender
         self._limiting, self._sweep, self._ledger, self._node = holds.limiting, sweep, ledger, node
         self._in_flight = holds.in_flight
         self.out: list[Instruction] = []
@@ -82,7 +82,7 @@ class Delivery:
             return len(self._deliver(records))
         records, keys, claims = self.admit(records, is_lending=False)
         queue, deferred, limited, seen = records.origin.queue, list[int](), list[int](), set[int]()
-        free = self._hold_busy(records, keys)
+        free = self._park_busy(records, keys)
         for at in free:
             if keys[at] not in seen:  # a key has one permit at a time, so its other records wait again
                 is_deferred = self._cannot_run_yet(queue, records.values[at], claims.get(keys[at]), wall_ms)
@@ -114,7 +114,7 @@ class Delivery:
             is_ours = origin.source is Source.LOAN or (partition is not None and not partition.is_leaving)
             count = granted if is_ours and may_run else 0
             self.put_back(records, count, now)
-            free = records.only(self._hold_busy(records, keys[:count]))
+            free = records.only(self._park_busy(records, keys[:count]))
             permitted = set(self._deliver(free))
         for at, offset in enumerate(records.offsets[:granted]):
             if offset in permitted:
@@ -122,10 +122,10 @@ class Delivery:
             else:
                 permits.refund(take.costs[at], take.needs)
 
-    def _hold_busy(self, records: RawRecords, keys: Sequence[int]) -> list[int]:
-        """Hold those of the first records whose `keys` are in flight here, and return the positions of the others."""
+    def _park_busy(self, records: RawRecords, keys: Sequence[int]) -> list[int]:
+        """Park those of the first records whose `keys` are in flight here, and return the positions of the others."""
         busy = {at for at, key in enumerate(keys) if key in self._node.in_flight or key in self._node.permits}
-        self._hold(records.origin, [(keys[at], records.offsets[at]) for at in sorted(busy)])
+        self._park(records.origin, [(keys[at], records.offsets[at]) for at in sorted(busy)])
         return [at for at in range(len(keys)) if at not in busy]
 
     def _cannot_run_yet(self, queue: QueueId, value: bytes, claim: Claim | None, wall_ms: int) -> bool:
@@ -171,7 +171,7 @@ class Delivery:
             self.out.append(Deliver(records, claims))
 
     def admit(self, records: RawRecords, *, is_lending: bool) -> tuple[RawRecords, Sequence[int], dict[int, Claim]]:
-        """Complete or hold the records that must not start. Return the others, their keys, and the ledger's claims.
+        """Complete or park the records that must not start. Return the others, their keys, and the ledger's claims.
 
         A claim gives one node the sole right to run a task. A key is *executed* once its task has finished.
         """
@@ -183,23 +183,23 @@ class Delivery:
                 is_executed or (key in claims and _is_stale(value, claims[key]))
                 for key, value, is_executed in zip(keys, records.values, finished, strict=True)
             ]
-        # Hold the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
-        to_hold = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
+        # Park the tasks that a claim blocks. This node's own claim blocks lending a task, but not starting it here.
+        to_park = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
         if not origin.queue.ordered:  # an ordered task never runs without a claim, and its successors are waiting
-            to_hold |= self._node.unacknowledged_cancels(keys)
-        # Hold the tasks that are out on loan. When lending, also hold those that are in flight here.
+            to_park |= self._node.unacknowledged_cancels(keys)
+        # Park the tasks that are out on loan. When lending, also park those that are in flight here.
         if is_lending or self._lender.keys:
-            to_hold |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
-        # Hold the sweep's copy of a record while the original is still in flight or on loan.
+            to_park |= {key for key in keys if key in self._lender.keys or (is_lending and key in self._node.in_flight)}
+        # Park the sweep's copy of a record while the original is still in flight or on loan.
         if self._sweep.copied_busy:
-            to_hold.update(filter(self._lender.is_busy, self._sweep.copied_busy.intersection(keys)))
-        if to_hold or any(finished):
+            to_park.update(filter(self._lender.is_busy, self._sweep.copied_busy.intersection(keys)))
+        if to_park or any(finished):
             rows = list(zip(keys, records.offsets, finished, strict=True))
             self.settle(origin, [offset for _, offset, is_finished in rows if is_finished], is_finished=True)
-            self._hold(
-                origin, [(key, offset) for key, offset, is_finished in rows if key in to_hold and not is_finished]
+            self._park(
+                origin, [(key, offset) for key, offset, is_finished in rows if key in to_park and not is_finished]
             )
-            positions = [at for at, (key, _, is_finished) in enumerate(rows) if not is_finished and key not in to_hold]
+            positions = [at for at, (key, _, is_finished) in enumerate(rows) if not is_finished and key not in to_park]
             records, keys = records.only(positions), [keys[at] for at in positions]
         return records, keys, claims
 
@@ -212,14 +212,14 @@ class Delivery:
         if is_own and (subqueue := self._index.subqueue(records.origin)) is not None:
             subqueue.suspects -= len(records.offsets)
 
-    def _hold(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
-        """Hold `(key, offset)` pairs outside their queue. Borrowed and delayed records return to their source."""
+    def _park(self, origin: RecordOrigin, rows: Sequence[tuple[int, int]]) -> None:
+        """Park `(key, offset)` pairs outside their queue. Borrowed and delayed records return to their source."""
         if origin.source is not Source.INDEX:
             self.settle(origin, [offset for _, offset in rows], is_finished=False)
             return
         self._sweep.counters["parked"] += len(rows)
         for key, offset in rows:
-            self._held.add(origin, key, offset)
+            self._parked.add(origin, key, offset)
 
     def settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
         """Report finished or returned records to their source: the index, the lending node or a delay topic."""

@@ -44,7 +44,7 @@ Take = Callable[[QueueId, int], int]
 class _WorkerTime:
     """The worker time that each handler or tenant has used, by name, for start-time fair queueing.
 
-    `clock_s` is the time that the most recently served name had used before that turn. A name that has used less, for
+    `clock_s` is the time that the most recently served name had used before it was served. A name that has used less, for
     example because it was idle, counts as having used `clock_s`. It therefore cannot save up time and spend it later.
     """
 
@@ -76,7 +76,7 @@ class _Candidate:
     Attributes:
         name: The key under which the dispatcher lists it.
         tenants: The worker time of the handler's tenants.
-        queues: The queues of each tenant, which take turns.
+        queues: The queues of each tenant, which are served round-robin.
         heap: For each tenant, (its worker time when the entry was written, a tie breaker, the tenant).
     """
 
@@ -157,7 +157,7 @@ class Dispatcher:
         return bool(self._queued)
 
     def wake(self, queue: QueueId) -> None:
-        """Add a queue that may have tasks. It competes until a turn leaves it empty or finds no task to take."""
+        """Add a queue that may have tasks. It competes until it is found empty or has no task to take."""
         if queue not in self._queued:
             self._queued[queue] = None
             self._unsorted.append(queue)
@@ -259,7 +259,7 @@ class Dispatcher:
     def _serve(
         self, group: _SlotGroup, line: _Line, lines: list[_Line], slots: Slots, may_run: MayRun, take: Take
     ) -> None:
-        """Give a turn to the first candidate of the line, which is one of the competing `lines`."""
+        """Serve the first candidate of the line, which is one of the competing `lines`."""
         candidate = line.heap[0].candidate
         queue = candidate.first()
         room, mean_s = slots.room(queue.handler, queue.kind), slots.mean_s(queue.handler, queue.kind)
@@ -268,7 +268,7 @@ class Dispatcher:
         levels = {other.level for other in lines}
         quantum_s = QUANTUM_S if line.level == min(levels) else min(QUANTUM_S, group.owed_s[line.level])
         quantum = max(1, int(quantum_s / mean_s))
-        turn = left = min(room, quantum) if len(lines) > 1 or len(line.heap) > 1 else room
+        allowed = left = min(room, quantum) if len(lines) > 1 or len(line.heap) > 1 else room
         started = 0
         while True:
             is_only_queue = len(candidate.heap) == len(candidate.queues[queue.tenant]) == 1
@@ -280,7 +280,7 @@ class Dispatcher:
                 break
         slots.reserve(queue.handler, queue.kind, started)
         # This priority spends the time that it has earned, and each lower one that is waiting earns a share.
-        work_s = (turn - left) * mean_s
+        work_s = (allowed - left) * mean_s
         group.owed_s[line.level] = max(0.0, group.owed_s[line.level] - work_s)
         for level in levels:
             if level > line.level:

@@ -218,7 +218,7 @@ class NodeState(Protocol):
 
     @property
     def predecessors(self) -> dict[int, int]:
-        """Maps each task that got its turn early to its predecessor, whose mark is not committed yet."""
+        """Maps each task that was requeued early to its predecessor, whose mark is not committed yet."""
 
     @property
     def address(self) -> str:
@@ -243,7 +243,7 @@ class NodeState(Protocol):
         """The keys of the tasks that were delivered here, until they finish or are returned to their queue."""
 
     @property
-    def held_bytes(self) -> Mapping[str, int]:
+    def in_flight_bytes(self) -> Mapping[str, int]:
         """The total size of the records in flight, by handler."""
 
     def batch(self, handler: str) -> Batch | None:
@@ -264,7 +264,7 @@ class NodeState(Protocol):
         """Return how long the task would wait for its check, if an earlier attempt may have taken effect."""
 
     def waiting_in_flight(self) -> Iterable[Waiting]:
-        """Return the tasks in flight that wait for their check or for their turn as suspects."""
+        """Return the tasks in flight that wait for their check or for their probation."""
 
     def checked_queues(self) -> Iterable[QueueId]:
         """Return the queue of each task that has passed its check, and waits until the executor has room for it."""

@@ -1,7 +1,7 @@
-"""Keeps tasks that must run one at a time from being dispatched before their turn.
+"""Keeps tasks that must run one at a time from being dispatched before their predecessors have finished.
 
 Tasks that are submitted with the same `order_key` must run in sequence, but the node's in-memory queues (`Index`) know
-nothing of whose turn it is. The sequence is stored in the ledger as a list of task IDs called an *order*. Only the
+nothing of that sequence. The sequence is stored in the ledger as a list of task IDs called an *order*. Only the
 *head* of an order, its first unfinished task, may start. In the code, `key` is always a task ID, never an `order_key`.
 
 Suppose that an order is [7, 8, 9]:
@@ -11,7 +11,7 @@ Suppose that an order is [7, 8, 9]:
 2. When the ledger records 7 as finished (`Ledger.executed`), `poll` puts 8 back at the front of its queue. The tasks
    cannot overlap, even if the node that runs 7 was suspended, because 7 is marked only after every run has stopped.
 
-If 7 has run on this node, `pass_turns` puts 8 back as soon as the mark is about to be sent. The claim of 8 then shares
+If 7 has run on this node, `requeue_successors` puts 8 back as soon as the mark is about to be sent. The claim of 8 then shares
 the mark's ledger entry, and 8 is passed to the executor only once 7 is executed. Until then it cannot be lent.
 
 A submit adds its key to the order, writes the record to Kafka, and then *confirms* the key. Until then, the key is
@@ -55,12 +55,12 @@ POLL_S_PER_ORDER = 2e-6
 POLL_S_PER_REFRESHED_ORDER = 5e-5
 REVIEW_S, REVIEW_S_PER_RECORD = 1.0, 2e-5  # the review interval, and what each waiting record adds to it
 # The values of waiting records may use this fraction of the index's cache budget. Further values are dropped, and read
-# from Kafka again when their turn comes.
+# from Kafka again when they are requeued.
 CACHE_SHARE = 1 / 8
 
 
 class _BlockedRecord(NamedTuple):
-    """A record that waits for its turn. `order` is the ID of its order. `value` is empty if it is not cached."""
+    """A record that may not start yet. `order` is the ID of its order. `value` is empty if it is not cached."""
 
     order: int
     key: int
@@ -71,7 +71,7 @@ class _BlockedRecord(NamedTuple):
 
 
 class Ordering:
-    """The records that wait for their turn.
+    """The records that wait to become the heads of their orders.
 
     To `index`, these records look like dispatched ones: unfinished, but not in a queue. Their number is bounded by the
     size limit of `table`, the part of the ledger that stores the orders. A record's `origin` is its queue and
@@ -135,7 +135,7 @@ class Ordering:
         closable: int | None = None,
         is_lending: bool = False,
     ) -> RawRecords | None:
-        """Take tasks like `Index.take`, but only those whose turn it is. The result may be empty.
+        """Take tasks like `Index.take`, but only the heads of their orders. The result may be empty.
 
         A burst that this starts to close counts toward `count`. `closable` limits their number, by default to `count`
         minus those of the queue that are being closed already. If that stops the call, the result is None, and the
@@ -145,12 +145,12 @@ class Ordering:
             return self._index.take(queue, count, bytes_max, now, wall_ms)
         closing_max = len(self.closing) + (count - self.closing.by_queue[queue] if closable is None else closable)
         if (records := self._take_closed(queue, count, bytes_max, now, wall_ms)) is not None:
-            return self._hold_back_non_heads(records, count, closing_max, now, is_lending)
+            return self._keep_non_heads(records, count, closing_max, now, is_lending)
         closing = len(self.closing)
         for size in (count, LOOKAHEAD):  # if all of the first batch must wait, look further ahead
             if (batch := self._index.take(queue, size, bytes_max, now, wall_ms)) is None:
                 break
-            records = self._hold_back_non_heads(batch, count, closing_max, now, is_lending)
+            records = self._keep_non_heads(batch, count, closing_max, now, is_lending)
             if records is None or records.offsets or len(self.closing) > closing:
                 break
         return records
@@ -174,7 +174,7 @@ class Ordering:
             self._records.pop(origin, None)
         for offset, (order, key, value, _, _, is_open) in removed.items():
             if is_open:
-                self.closing.release(order, key)
+                self.closing.remove(order, key)
                 self._end_closing(key)
             self.cached_bytes -= len(value)
             self._locations[key].remove((origin, offset))
@@ -204,7 +204,7 @@ class Ordering:
     def poll_soon(self) -> None:
         self._has_news = True
 
-    def pass_turns(self, finishing: Iterable[Pair], now: float) -> None:
+    def requeue_successors(self, finishing: Iterable[Pair], now: float) -> None:
         """Requeue the successors of these tasks, which are given with their orders. Their marks are about to be sent."""
         successors = []
         for order, key in finishing:
@@ -217,7 +217,7 @@ class Ordering:
         self._requeue(successors, now)
 
     def poll(self, now: float) -> list[Propose]:
-        """Requeue the records whose turn has come, and review the rest, if due. Return commands for the ledger."""
+        """Requeue the new heads, and review the rest, if due. Return commands for the ledger."""
         closes: list[Propose] = []
         if predecessors := self._predecessors:
             for key in list(compress(predecessors, self._ledger.executed(list(predecessors.values())))):
@@ -281,10 +281,10 @@ class Ordering:
             if superseded := [at for at, one in records.items() if self.is_superseded(one.key, one.revision)]:
                 self._index.complete(origin, list(self.remove(origin, superseded)))
 
-    def _hold_back_non_heads(
+    def _keep_non_heads(
         self, records: RawRecords, count: int, closing_max: int, now: float, is_lending: bool
     ) -> RawRecords | None:
-        """Hold back the records that must wait, and return the rest, including damaged ones for dead-lettering.
+        """Keep the records that must wait, and return the rest, including damaged ones for dead-lettering.
 
         The records beyond `count` are put back, and so are all from the first burst that exceeds `closing_max`.
         """
@@ -321,7 +321,7 @@ class Ordering:
             self._add(origin, offset, _BlockedRecord(order, key, value, envelope.submitted_ms, revision, is_open))
             self._start_watching(order, head)
             if is_open:
-                closing.hold(order, key)
+                closing.add(order, key)
                 self.poll_soon()
             elif key not in keys_of_order:  # the key is unconfirmed, or is not listed at all
                 self._confirmation.notice((order, key), now)
@@ -363,7 +363,7 @@ class Ordering:
         return self._head(listed), listed
 
     def _head(self, listed: KeyList) -> int:
-        """Return the key whose turn it is, or 0 if there is none or it is unconfirmed."""
+        """Return the first unfinished key, or 0 if there is none or it is unconfirmed."""
         first = listed.first_unfinished(self._ledger.executed)
         return max(0, listed[first]) if first < len(listed) else 0  # an unconfirmed key is negative
 

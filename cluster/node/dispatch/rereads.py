@@ -100,7 +100,7 @@ class Rereads:
         return requests
 
     def _plan_overflow(self, bytes_max: int) -> list[Reread]:
-        """Return a request for the next overflow whose unserved tenants are running out. They take turns."""
+        """Return a request for the next overflow whose unserved tenants are running out, round-robin."""
         overflows = self._index.overflows
         for overflow in overflows:
             queue, topic, number, assignment, *_ = overflow.origin
@@ -113,7 +113,7 @@ class Rereads:
         return []
 
     def _plan_unread(self) -> list[Reread]:
-        """Return a request for the next subqueue that has unread dependents. They take turns."""
+        """Return a request for the next subqueue that has unread dependents, round-robin."""
         unread = self._index.unread
         for subqueue in unread:
             _, topic, number, assignment, *_ = subqueue.origin

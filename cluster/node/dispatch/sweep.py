@@ -7,7 +7,7 @@ First, a task is normally examined only when it is about to run, so a blocked qu
 tasks forever. The sweep looks up each task's key in the ledger, and:
 
 - removes the task from the index if the ledger already has its outcome;
-- otherwise keeps the task if a live node has claimed it in order to run it, but holds a purged record (`held.py`);
+- otherwise keeps the task if a live node has claimed it in order to run it, but parks a purged record (`parked.py`);
 - otherwise discards the task if it has expired or was purged, or rewrites it if its handler was renamed.
 
 Second, one old task holds back the committed offset, so Kafka must keep all the finished records after it. When the
@@ -26,7 +26,6 @@ from dataclasses import dataclass
 
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dispatch.held import HeldRecords, blocked_keys
 from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.overflow import overflow_of
@@ -34,6 +33,7 @@ from quorate.cluster.node.dispatch.index.partition import Partition
 from quorate.cluster.node.dispatch.index.subqueue import Subqueue, among, select
 from quorate.cluster.node.dispatch.instructions import Copy, Discard, Instruction, Ledger, NodeState, Vanished
 from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.parked import ParkedRecords, blocked_keys
 from quorate.cluster.node.dispatch.renamed_task import renamed
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros, revision_of
@@ -58,7 +58,7 @@ NEWEST_KEPT = 100  # the last tasks of a purged subqueue stay in it, as they may
 # The actions for a record. An action can also be an `Outcome`, with which the task is then discarded.
 _REMOVE = "executed"  # the task has already finished, so remove it from the index
 _RENAME = "renamed"  # rewrite the record with the handler's new name
-_HOLD = "held"  # the task was purged but is in progress, so examine the record again when that has ended
+_PARK = "parked"  # the task was purged but is in progress, so examine the record again when that has ended
 _KEEP = ""  # the task must still run, so leave its record in place or copy it forward
 
 
@@ -89,13 +89,13 @@ class Sweep:
     def __init__(
         self,
         index: Index,
-        held: HeldRecords,
+        parked: ParkedRecords,
         ordering: Ordering,
         ledger: Ledger,
         node: NodeState,
         is_busy: Callable[[int], bool],
     ) -> None:
-        self._held = held
+        self._parked = parked
         self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
         # The passes in progress by assignment.
         self._passes: dict[int, _Pass] = {}
@@ -187,7 +187,7 @@ class Sweep:
         return offsets - self.copies_in_flight.get(assignment, BitMap64())
 
     def next_range(self) -> tuple[Partition, int, int] | None:
-        """Return the partition and the range of offsets to read next, if any. Partitions take turns."""
+        """Return the partition and the range of offsets to read next, if any. Partitions are read round-robin."""
         for assignment, current in list(self._passes.items()):
             del self._passes[assignment]  # if the pass has work left, it is added again at the end of the order
             current.offsets &= current.partition.open
@@ -329,7 +329,7 @@ class Sweep:
             elif key in blocked or self._is_busy(key):
                 # A record is examined for a purge only once, unless it is copied or returns to its subqueue.
                 is_last_visit = group.offsets[position] >= copy_below
-                action = _HOLD if is_last_visit and self._is_purged(group.queue, group.values[position]) else _KEEP
+                action = _PARK if is_last_visit and self._is_purged(group.queue, group.values[position]) else _KEEP
             else:
                 action = self._action_for(group.queue, group.values[position], claims.get(key), wall_ms)
             stays_in_place = action == _KEEP and group.offsets[position] >= copy_below
@@ -347,8 +347,8 @@ class Sweep:
             self._index.give_back(subqueue.origin, list(ordered_offsets))
             if action == _REMOVE:
                 self._index.remove(subqueue.origin, records.offsets)
-            elif action == _HOLD:
-                self._hold(subqueue, records)
+            elif action == _PARK:
+                self._park(subqueue, records)
             elif action == _RENAME:
                 out += self._rename(subqueue, records, claims)
             else:
@@ -376,11 +376,11 @@ class Sweep:
         self.counters["parked_cancelled"] += len(offsets)
         return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
 
-    def _hold(self, subqueue: Subqueue, group: RecordGroup) -> None:
-        """Hold those of these records that are still waiting."""
+    def _park(self, subqueue: Subqueue, group: RecordGroup) -> None:
+        """Park those of these records that are still waiting."""
         _, offsets, raw_keys, _ = among(group, self._index.take_waiting(subqueue, group.offsets))
         for key, offset in zip(keys_or_zeros(raw_keys), offsets, strict=True):
-            self._held.add(subqueue.origin, key, offset)
+            self._parked.add(subqueue.origin, key, offset)
 
     def _is_purged(self, queue: QueueId, value: bytes) -> bool:
         if (envelope := envelope_or_none(value)) is None:

@@ -27,7 +27,6 @@ from typing import assert_never
 from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.dependents import Dependents
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
-from quorate.cluster.node.dispatch.held import HeldRecords
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.partition import Partition
@@ -47,6 +46,7 @@ from quorate.cluster.node.dispatch.loans import loan_messages as loans
 from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.dispatch.loans.lender import LOAN_BYTES, LOAN_TASKS_MAX, OFFER_INTERVAL_S, Lender
 from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.parked import ParkedRecords
 from quorate.cluster.node.dispatch.rereads import OverflowHead, Rereads, UnreadDependents
 from quorate.cluster.node.dispatch.review import Review
 from quorate.cluster.node.dispatch.sweep import Sweep
@@ -78,14 +78,14 @@ class TaskQueues:
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
         counters: Event counts by name.
-        pass_turns: Lets the successors of ordered tasks be claimed, given those whose marks are about to be sent.
+        requeue_successors: Lets the successors of ordered tasks be claimed, given those whose marks are about to be sent.
         open_offsets: Returns the unfinished offsets of a handler and tenant.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
         self._ledger, self._node = ledger, node
         self._index = Index(cache_bytes)
-        self._held = HeldRecords(ledger, node)  # the records that are held outside their queue
+        self._parked = ParkedRecords(ledger, node)  # the records that are held outside their queue
         self._borrower = Borrower(first_loan)  # the loans from other nodes
         # Takes tasks from the index, and keeps back those that must wait for an earlier task with the same order key.
         self._ordering = Ordering(self._index, ledger, node.orders, node.predecessors)
@@ -95,16 +95,16 @@ class TaskQueues:
         self._lender = Lender(self._index, ledger, node, holds.shared)  # the loans to other nodes
         # The sweep is a background pass over long-waiting tasks. It removes cancelled and expired ones, and may copy
         # others to the end of their partition so that the committed offset can advance.
-        self._sweep = Sweep(self._index, self._held, self._ordering, ledger, node, self._lender.is_busy)
+        self._sweep = Sweep(self._index, self._parked, self._ordering, ledger, node, self._lender.is_busy)
         # Plans the reads from Kafka by offset: for the cache, the sweep, and loans that arrive without bodies.
         self._rereads = Rereads(self._index, self._sweep)
         # Reports the offsets to commit, hands partitions over, and builds `summary`.
-        self._upkeep = Upkeep(self._index, self._held, self._ordering, self._lender, ledger, node)
+        self._upkeep = Upkeep(self._index, self._parked, self._ordering, self._lender, ledger, node)
         self._delivery = Delivery(
-            self._index, self._held, self._borrower, self._lender, holds, self._sweep, ledger, node
+            self._index, self._parked, self._borrower, self._lender, holds, self._sweep, ledger, node
         )
         self._dependents = Dependents(self._index, self._delivery, self._sweep, ledger, node)
-        self.pass_turns, self.watched = self._ordering.pass_turns, self._dependents.watched
+        self.requeue_successors, self.watched = self._ordering.requeue_successors, self._dependents.watched
         self._out = self._delivery.out
         self._review = Review(self._review_queues)
         self.summary = IndexSummary()
@@ -151,7 +151,7 @@ class TaskQueues:
             return 0.0
         if self._upkeep.leaving or self._lender.is_settling:
             return OFFER_INTERVAL_S
-        polls = self._held.next_poll_s, self._dependents.next_poll_s, self._lender.next_offer_s
+        polls = self._parked.next_poll_s, self._dependents.next_poll_s, self._lender.next_offer_s
         due_times = *polls, *self._holds.poll_times()
         return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
 
@@ -181,7 +181,7 @@ class TaskQueues:
             case Closed(partition=(_, _, assignment)):
                 self._upkeep.leaving.discard(assignment)
                 self._index.close(assignment)
-                self._held.close(assignment)
+                self._parked.close(assignment)
                 self._ordering.close(assignment)
                 self._out.append(Revoke((Source.INDEX, assignment)))
             case _:
@@ -264,11 +264,11 @@ class TaskQueues:
         self._ordering.remove(copy.origin, offsets)
         keys = keys_or_zeros([copy.keys[at] for at in positions])
 
-        def was_copied(held: tuple[RecordOrigin, int]) -> bool:
-            origin, offset = held
+        def was_copied(parked: tuple[RecordOrigin, int]) -> bool:
+            origin, offset = parked
             return origin == copy.origin and offset in offsets
 
-        self._held.discard(keys, was_copied)
+        self._parked.discard(keys, was_copied)
 
     def ran(self, queue: QueueId, extra_s: float) -> None:
         """Charge a tenant, for fair scheduling, with the time that its task ran longer than the handler's mean."""
@@ -307,7 +307,7 @@ class TaskQueues:
             self._session = session
             out += (Revoke((Source.LOAN, number)) for number in self._borrower.loans())
         self._refresh_rules()
-        finished, unblocked = self._held.poll(self._lender.is_busy, now)
+        finished, unblocked = self._parked.poll(self._lender.is_busy, now)
         for origin, offset in finished:
             self._index.complete(origin, [offset])
         for origin, offset in unblocked:
@@ -358,7 +358,7 @@ class TaskQueues:
         summary = yield from self._upkeep.summary()
         cached_bytes = summary.cached_bytes + self._dependents.cached_bytes
         self.summary = replace(summary, cached_bytes=cached_bytes, reasons=(yield from self._holds.reasons(summary)))
-        self.counters["parked_waiting"] = sum(count.held for count in summary.counts)
+        self.counters["parked_waiting"] = sum(count.parked for count in summary.counts)
 
     def _wake(self) -> None:
         """Tell the dispatcher and the lender about the queues that may have become able to run."""

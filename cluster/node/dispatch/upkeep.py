@@ -4,7 +4,7 @@ The index has one subqueue for each queue in each partition. An unfinished task 
 
 - *Waiting*: it has not been dispatched yet.
 - *Dispatched*: it is in flight on this node, or `Lender` has lent it to another node to run.
-- *Held*: it is set aside, for example because it is running elsewhere. This includes tasks that are in doubt.
+- *Parked*: it is set aside, for example because it is running elsewhere. This includes tasks that are in doubt.
 
 An assignment ends gracefully with a handover to the next owner. That owner relies on the ledger to learn which tasks it
 must not start. The handover therefore waits until the ledger records each dispatched task as claimed by a node or as
@@ -17,12 +17,12 @@ import math
 from collections.abc import Generator
 from dataclasses import dataclass
 
-from quorate.cluster.node.dispatch.held import HELD_RECORD_BYTES, HeldRecords
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
 from quorate.cluster.node.dispatch.loans.lender import Lender, unrecorded
 from quorate.cluster.node.dispatch.ordering import Ordering
+from quorate.cluster.node.dispatch.parked import PARKED_RECORD_BYTES, ParkedRecords
 from quorate.cluster.values.log.legacy_topics import is_legacy
 from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.log.queues import UNREADABLE, IndexSummary, QueueCount
@@ -39,7 +39,7 @@ class _Tally:
     lane: str
     waiting: int = 0
     dispatched: int = 0
-    held: int = 0
+    parked: int = 0
     queues: int = 0
     since_ms: int = 0
     in_doubt: int = 0
@@ -53,9 +53,9 @@ class Upkeep:
     """
 
     def __init__(
-        self, index: Index, held: HeldRecords, ordering: Ordering, lender: Lender, ledger: Ledger, node: NodeState
+        self, index: Index, parked: ParkedRecords, ordering: Ordering, lender: Lender, ledger: Ledger, node: NodeState
     ) -> None:
-        self._index, self._held, self._lender, self._ledger, self._node = index, held, lender, ledger, node
+        self._index, self._parked, self._lender, self._ledger, self._node = index, parked, lender, ledger, node
         self._ordering = ordering
         self.leaving: set[int] = set()
         self._next_commit_s = 0.0
@@ -83,7 +83,7 @@ class Upkeep:
             if not is_legacy(partition.id.topic) and partition.position >= partition.end
         ]
         tallies: dict[tuple[str, str], _Tally] = {}
-        in_doubt = self._held.in_doubt()
+        in_doubt = self._parked.in_doubt()
         for subqueue in list(self._index.subqueues()):
             queue = subqueue.origin.queue
             if queue != UNREADABLE:  # that queue has the records that are not tasks
@@ -95,7 +95,7 @@ class Upkeep:
         return IndexSummary(
             counts=[QueueCount(*name, **vars(tally)) for name, tally in tallies.items()],
             partitions=read_to_end,
-            index_bytes=self._index.size_bytes() + HELD_RECORD_BYTES * len(self._held),
+            index_bytes=self._index.size_bytes() + PARKED_RECORD_BYTES * len(self._parked),
             cached_bytes=self._index.cached_bytes + self._ordering.cached_bytes,
         )
 
@@ -107,10 +107,10 @@ class Upkeep:
             oldest_ms = min(oldest_ms, subqueue.since_ms) if oldest_ms else subqueue.since_ms
         if 0 < oldest_ms < (tally.since_ms or math.inf):
             tally.since_ms, tally.lane = oldest_ms, subqueue.origin.queue.lane
-        held = self._held.counts.get(subqueue.origin, 0)
+        parked = self._parked.counts.get(subqueue.origin, 0)
         tally.waiting += ready + blocked + subqueue.blocked  # a blocked dependent is not due, so it has no age
-        tally.dispatched += max(0, len(subqueue.open) - subqueue.purged - ready - blocked - subqueue.blocked - held)
-        tally.held += held
+        tally.dispatched += max(0, len(subqueue.open) - subqueue.purged - ready - blocked - subqueue.blocked - parked)
+        tally.parked += parked
         tally.queues += 1
         tally.ordered += blocked
 

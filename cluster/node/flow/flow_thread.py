@@ -82,9 +82,9 @@ QUIET_TICK_S = 2.0  # the longest sleep once the node has had no task and no inp
 DRAIN_POLL_S = 0.02
 STOP_S = 5.0
 WAITERS_EXPECTED_S = 30.0  # how long `has_waiters` stays true after `note_waiter`
-HELD_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
+IN_FLIGHT_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
 # The counters of `TaskQueues`, listed here so that they are reported even while they are 0. "Parked" refers to a
-# task that has waited a long time, or that is held outside its queue while it runs elsewhere or awaits an operator.
+# task that has waited a long time, or that is outside its queue while it runs elsewhere or awaits an operator.
 COUNTERS = (
     *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
@@ -176,7 +176,7 @@ class FlowThread:
         return time.monotonic() < self._waiters_expected_until
 
     def note_waiter(self, keys: Sequence[int]) -> None:
-        """Note that a caller waits for these tasks. They are not gathered, and for a while no mark is held back."""
+        """Note that a caller waits for these tasks. They are not gathered, and for a while no mark is delayed."""
         now = time.monotonic()
         self._waiters_expected_until = now + WAITERS_EXPECTED_S
         if self._tasks.gathering.note_wait(keys, now) or self._inbox.has_unhurried:
@@ -259,12 +259,12 @@ class FlowThread:
             queues.copied(copy, positions)
         self._copies.send_again(now)
         if finishing := tasks.receive(now):
-            queues.pass_turns(finishing, now)
+            queues.requeue_successors(finishing, now)
         self._report_settled(now)
         if self._may_start() and queues.has_candidates():
-            free_bytes = HELD_BYTES_MAX - tasks.life.held_bytes.total()
+            free_bytes = IN_FLIGHT_BYTES_MAX - tasks.life.in_flight_bytes.total()
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
-        # Marks may be held back to batch them, unless a caller on any node or a partition handover is waiting for them.
+        # Marks may be delayed to batch them, unless a caller on any node or a partition handover is waiting for them.
         has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
         tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over, has_backlog=bool(self.waiting))
         self._report_settled(now)  # dispatching and `tasks.turn` may have settled more records

@@ -1,4 +1,4 @@
-"""Holds back the successes that nothing is waiting for, so that they share their requests and ledger entries.
+"""Delays the successes that nothing is waiting for, so that they share their requests and ledger entries.
 
 Ordinary tasks finish one at a time. Each would otherwise cost a write to Kafka, a fetch by every voter, a mark, and a
 report to its lender. To the task's state machine, a gathered success is just a run that took a little longer.

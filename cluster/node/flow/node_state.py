@@ -79,7 +79,7 @@ class LiveNodeState:
     def __init__(self, context: NodeContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
         self._context, self._handlers, self._terms = context, context.executor.handlers, terms
         self.in_flight, self.orders, self.permits = life, context.orders, permits
-        self.held_bytes: Mapping[str, int] = life.held_bytes
+        self.in_flight_bytes: Mapping[str, int] = life.in_flight_bytes
         self.address, self.name = context.settings.listen, context.settings.name
         self.is_drained = self.is_connected = False
         self.predecessors: dict[int, int] = {}
@@ -126,7 +126,7 @@ class LiveNodeState:
         return 0.0
 
     def waiting_in_flight(self) -> list[Waiting]:
-        """Return the tasks in flight that wait for their check or for their turn as suspects."""
+        """Return the tasks in flight that wait for their check or for their probation."""
         tasks = self.in_flight.in_states(*WAITING_STATES)
         counts = Counter((task.record.task.handler, WAITING_STATES[task.state]) for task in tasks)
         return [Waiting(handler, reason, count) for (handler, reason), count in counts.items()]

@@ -282,12 +282,12 @@ class TasksInFlight:
         runs, also_returned = self._last_look(unclaimed, rules if has_new_rules else None)
         returned += also_returned
         if self.state.predecessors and not self.is_stopping:
-            claimed = self._hold_back_successors(claimed, returned)
+            claimed = self._delay_successors(claimed, returned)
         checked_at, self.state.checked_at = self.state.checked_at, {}
         runs = (
             claimed
             if self.is_stopping or not claimed
-            else self._hold_back_checked_tasks(claimed, returned, checked_at, now)
+            else self._delay_checked_tasks(claimed, returned, checked_at, now)
         ) + runs
         while runs and not self.is_stopping:
             try:
@@ -333,7 +333,7 @@ class TasksInFlight:
             and rules.is_purged(queue.handler, queue.lane, decode_envelope(record.value).submitted_ms, queue.tenant)
         )
 
-    def _hold_back_successors(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
+    def _delay_successors(self, runs: Sequence[Task], returned: list[Task]) -> list[Task]:
         """Return the tasks without those whose predecessor is unfinished.
 
         Such a task waits in `_pending` while the predecessor is being marked, and is otherwise appended to `returned`.
@@ -347,7 +347,7 @@ class TasksInFlight:
                 (self._pending if self.life.state(predecessor) is State.MARKING else returned).append(task)
         return ready
 
-    def _hold_back_checked_tasks(
+    def _delay_checked_tasks(
         self, runs: Sequence[Task], returned: list[Task], checked_at: Mapping[int, float], now: float
     ) -> list[Task]:
         """Return the tasks to offer now, without the checked tasks for which no worker slot is free.

@@ -272,15 +272,16 @@ class InstructionBuffer:
         self.given_back: list[Record] = []
         self.unbatched: list[StoreRetry | StoreDead | Doubt | Clear | AwaitPermits | ReturnPermits] = []
 
-    def instructions(self, session: int, held_bytes: Counter[str]) -> list[Instruction]:
+    def instructions(self, session: int, in_flight_bytes: Counter[str]) -> list[Instruction]:
         """Return the batched instructions. `session` is the current session, under which all claimed runs start.
 
-        The records that leave are subtracted from `held_bytes`.
+        The records that leave are subtracted from `in_flight_bytes`.
         """
         out: list[Instruction] = list(self.unbatched)
         if self.given_back:
             out += (
-                GiveBack(origin=origin, offsets=offsets) for origin, offsets in _by_origin(self.given_back, held_bytes)
+                GiveBack(origin=origin, offsets=offsets)
+                for origin, offsets in _by_origin(self.given_back, in_flight_bytes)
             )
         if self.stops:
             out.append(Stop(keys=self.stops))
@@ -297,7 +298,8 @@ class InstructionBuffer:
             out.append(Fail(pairs=self.fails))
         if self.completed:
             out += (
-                Complete(origin=origin, offsets=offsets) for origin, offsets in _by_origin(self.completed, held_bytes)
+                Complete(origin=origin, offsets=offsets)
+                for origin, offsets in _by_origin(self.completed, in_flight_bytes)
             )
         if self.claims:
             out.append(Claim(pairs=self.claims))
@@ -310,14 +312,14 @@ class InstructionBuffer:
         return out
 
 
-def _by_origin(records: Sequence[Record], held_bytes: Counter[str]) -> ItemsView[RecordOrigin, list[int]]:
-    """Return the records' offsets by origin, and subtract their size from `held_bytes`."""
+def _by_origin(records: Sequence[Record], in_flight_bytes: Counter[str]) -> ItemsView[RecordOrigin, list[int]]:
+    """Return the records' offsets by origin, and subtract their size from `in_flight_bytes`."""
     offsets: dict[RecordOrigin, list[int]] = {}
     for origin, neighbors in groupby(records, _ORIGIN):  # neighbors usually share their origin, which is slow to hash
         group, handler = list(neighbors), origin.queue.handler
         offsets.setdefault(origin, []).extend(map(_OFFSET, group))
-        if left := held_bytes.pop(handler, 0) - size_of(group):
-            held_bytes[handler] = left
+        if left := in_flight_bytes.pop(handler, 0) - size_of(group):
+            in_flight_bytes[handler] = left
     return offsets.items()
 
 

@@ -258,7 +258,7 @@ class LifeDriver:
         """Add a sample of these tasks, which ended without an error, to the history."""
         first_attempts: list[int] = []
         for key in self._history_buffer.sample(keys, run_s):
-            if self.life.holds(key)[0] > 1:
+            if self.life.claim_of(key)[0] > 1:
                 self._record_run(key, state, run_s=run_s.get(key, 0.0))
             elif key in self.life:
                 first_attempts.append(key)
@@ -270,7 +270,7 @@ class LifeDriver:
         """Record a run in the history. A run without a claim counts as the first attempt."""
         record = self.life.record(key)
         if record is not None:
-            attempt, _session = self.life.holds(key)  # the attempt is 0 without a claim
+            attempt, _session = self.life.claim_of(key)  # the attempt is 0 without a claim
             envelope = decode_envelope(record.value)
             self._history_buffer.record(key, envelope, state, attempt=attempt or 1, run_s=run_s, error=error)
 

@@ -71,7 +71,7 @@ class Record(NamedTuple):
 class State(enum.StrEnum):  # a StrEnum, because its hash is faster than that of an Enum
     """The step that a task is waiting for. Only one step is in progress, so an event for another state is stale."""
 
-    SUSPECTED = "waiting for its turn as a suspect"  # the task has no claim yet (`suspects.py`)
+    SUSPECTED = "waiting for its probation as a suspect"  # the task has no claim yet (`suspects.py`)
     CLAIMING = "claiming"
     SETTLING = "settling"  # waiting until its check is due
     CHECKING = "checking"

@@ -78,7 +78,7 @@ class Steps:
     # -- ledger steps
 
     def claim(self, task: LiveTask) -> None:
-        """Ask the ledger for a claim. A suspect first waits for its turn, unless it is being cancelled."""
+        """Ask the ledger for a claim. A suspect first waits for its probation, unless it is being cancelled."""
         record, probation = task.record, self._store.probation
         if record.suspicion.group and task.key not in probation.admitted and not task.is_being_cancelled:
             task.state = State.SUSPECTED

@@ -72,7 +72,7 @@ class TaskLife:
     """The tasks in flight on this node, by key.
 
     Attributes:
-        held_bytes: The total size of each handler's records.
+        in_flight_bytes: The total size of each handler's records.
         overtaken: The number of marks that were refused because the key had been claimed again. Each of these tasks
             may have taken effect twice, and the ledger lists them.
         stray_count: The number of events that were ignored because they were invalid in their task's state.
@@ -84,7 +84,7 @@ class TaskLife:
         self._steps = Steps(self._store)
         self._rules = RunRules(self._store, self._steps)
         self._node_events = NodeEvents(self._store, self._steps)
-        self.held_bytes: Counter[str] = Counter()
+        self.in_flight_bytes: Counter[str] = Counter()
         self.overtaken = 0
         self.stray_count = 0
         self.strays: deque[Stray] = deque(maxlen=STRAYS_KEPT)
@@ -132,7 +132,7 @@ class TaskLife:
         task = self._store.tasks.get(key)
         return None if task is None else task.state
 
-    def holds(self, key: int) -> tuple[int, int]:
+    def claim_of(self, key: int) -> tuple[int, int]:
         """Return the attempt and session of the task's current or last claim, or (0, 0) if there is none."""
         task = self._store.tasks.get(key)
         return (0, 0) if task is None else (task.attempt, task.session)
@@ -184,7 +184,7 @@ class TaskLife:
             case Tick():
                 self._tick()
             case Cleared():
-                if self.holds(event.key)[0] == event.attempt and self.state(event.key) is State.RUNNING:
+                if self.claim_of(event.key)[0] == event.attempt and self.state(event.key) is State.RUNNING:
                     self._store.probation.remove(event.key)
             case Revoked():
                 self._node_events.revoked(event.assignment_id)
@@ -201,7 +201,7 @@ class TaskLife:
         # Any event may have made room for a waiting suspect.
         while (suspect := self._store.probation.admit()) is not None:
             self._steps.claim(self._store.tasks[suspect])
-        return out.instructions(self._store.session, self.held_bytes)
+        return out.instructions(self._store.session, self.in_flight_bytes)
 
     def _apply(self, kind: type, keys: Iterable[int], details: Iterable[Any]) -> None:
         """Apply an event to each of its tasks through the transition table. Each key has one of `details`."""
@@ -219,7 +219,7 @@ class TaskLife:
     # -- records and claims
 
     def _arrived(self, records: Sequence[Record]) -> None:
-        self.held_bytes[records[0].origin.queue.handler] += size_of(records)
+        self.in_flight_bytes[records[0].origin.queue.handler] += size_of(records)
         if self._store.is_stopping:
             self._steps.out.given_back += records
         else:

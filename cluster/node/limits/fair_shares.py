@@ -6,7 +6,7 @@ limit* that is at most its share.
 
 A node keeps its share while no other node needs more, so a steady load costs no Raft entries. When demand exceeds the
 total, each node is entitled to an equal part. A node that holds more starts no tasks until enough have ended to release
-the excess. The indivisible remainder rotates among the nodes, so that each gets a turn even if the total is one.
+the excess. The indivisible remainder rotates among the nodes, so that each runs tasks even if the total is one.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ class ShareRequest(NamedTuple):
 
     Attributes:
         limit: The local limit to apply now.
-        hold: The share to request from the ledger.
+        amount: The share to request from the ledger.
         wanted: The demand to report to the ledger.
     """
 
     limit: int
-    hold: int
+    amount: int
     wanted: int
 
 
 def plan_share(
-    total: int, own: int, mine: Share, others: Mapping[int, Share], used: LocalUsage, turn: int
+    total: int, own: int, mine: Share, others: Mapping[int, Share], used: LocalUsage, rotation: int
 ) -> ShareRequest:
     """Return this node's next local limit and its request to the ledger.
 
@@ -50,27 +50,27 @@ def plan_share(
         mine: This node's share and demand in the ledger.
         others: The other nodes' shares and demands, by session.
         used: This node's current usage.
-        turn: A counter that increases periodically and is about the same on all nodes.
+        rotation: A counter that increases periodically and is about the same on all nodes.
     """
     wanted = min(total, used.queued + used.running)
     others_need_more = any(share.wanted > share.held for share in others.values())
     if not others_need_more and wanted <= mine.held <= total:
         return ShareRequest(mine.held, mine.held, mine.wanted)  # change nothing
     demands = {session: share.wanted for session, share in others.items()} | {own: wanted}
-    fair_part = divide_fairly(total, demands, turn)[own]
+    fair_part = divide_fairly(total, demands, rotation)[own]
     if fair_part >= mine.held:
         # Ask for the fair part, but use only the current share until the ledger has granted more.
-        return ShareRequest(limit=mine.held, hold=fair_part, wanted=wanted)
+        return ShareRequest(limit=mine.held, amount=fair_part, wanted=wanted)
     # Lower the local limit now. Keep enough of the share for the tasks that are running, or that may have started under
     # the previous local limit since they were counted.
     still_needed = max(fair_part, used.running, used.limit)
-    return ShareRequest(limit=fair_part, hold=min(mine.held, still_needed), wanted=wanted)
+    return ShareRequest(limit=fair_part, amount=min(mine.held, still_needed), wanted=wanted)
 
 
-def divide_fairly(total: int, wants: Mapping[int, int], turn: int) -> dict[int, int]:
+def divide_fairly(total: int, wants: Mapping[int, int], rotation: int) -> dict[int, int]:
     """Divide `total` with max-min fairness: equal parts, capped at each session's demand in `wants`.
 
-    The remainder goes to the sessions that still want more, one unit each. `turn` selects the first of them.
+    The remainder goes to the sessions that still want more, one unit each. `rotation` selects the first of them.
     """
     parts = dict.fromkeys(wants, 0)
     unsatisfied = sorted(session for session, wanted in wants.items() if wanted)
@@ -83,5 +83,5 @@ def divide_fairly(total: int, wants: Mapping[int, int], turn: int) -> dict[int, 
             left -= more
         unsatisfied = [session for session in unsatisfied if parts[session] < wants[session]]
     for index in range(min(left, len(unsatisfied))):
-        parts[unsatisfied[(turn + index) % len(unsatisfied)]] += 1
+        parts[unsatisfied[(rotation + index) % len(unsatisfied)]] += 1
     return parts

@@ -97,10 +97,10 @@ class HeldShares:
         rows = []
         for subject, desired in requests.items():
             current = self.own_share(subject)
-            if current != (desired.hold, desired.wanted):
-                rows.append(ShareRow(subject, totals[subject], desired.hold, desired.wanted))
+            if current != (desired.amount, desired.wanted):
+                rows.append(ShareRow(subject, totals[subject], desired.amount, desired.wanted))
                 # A reduction counts immediately, but an increase only once the ledger has granted it.
-                self._shares[subject] = Share(min(current.held, desired.hold), desired.wanted)
+                self._shares[subject] = Share(min(current.held, desired.amount), desired.wanted)
         if rows:
             self._last_rows = rows
             send = partial(self._ledger.share, rows, timeout_s=REQUEST_TIMEOUT_S)

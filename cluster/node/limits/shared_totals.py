@@ -30,7 +30,7 @@ from quorate.consensus import KeyService
 from quorate.executor import Executor, ExecutorError
 
 POLL_S = 0.05  # the time between two rounds of planning
-TURN_S = 2.0  # if a total does not divide evenly, the remainder rotates among the nodes at this interval
+ROTATION_S = 2.0  # if a total does not divide evenly, the remainder rotates among the nodes at this interval
 
 
 class WaitingCounts(Protocol):
@@ -86,7 +86,7 @@ class SharedTotals:
             return
         if not held.resolve():  # the ledger's answer to the previous request is still unknown
             return
-        turn = int(time.time() / TURN_S)
+        rotation = int(time.time() / ROTATION_S)
         task_counts = self._executor.use({_handler(subject) for subject in totals})
         requests: dict[str, ShareRequest] = {}
         for subject, total in totals.items():
@@ -96,7 +96,7 @@ class SharedTotals:
             if subject.startswith(RATE):  # a node with queued tasks could use the whole rate
                 usage = LocalUsage(total if queued else 0)
             requests[subject] = plan_share(
-                total, held.session, held.own_share(subject), held.others(subject), usage, turn
+                total, held.session, held.own_share(subject), held.others(subject), usage, rotation
             )
         self._apply({subject: request.limit for subject, request in requests.items()})
         held.request(totals, requests)

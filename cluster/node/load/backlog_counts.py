@@ -135,7 +135,7 @@ class BacklogCounter:
             lane, runnable = self._lane_of(queue), queue.waiting - blocked + queue.dispatched
             by_lane[lane] += runnable
             work_s[lane] += runnable * _run_s(handler, lane, nodes)
-            by_lane[PARKED] += queue.held + blocked
+            by_lane[PARKED] += queue.parked + blocked
             tasks[handler] += queue.waiting + queue.dispatched
             if is_missing and queue.waiting:
                 missing[handler] += queue.waiting
@@ -184,7 +184,7 @@ class BacklogCounter:
 
 
 def unfinished(count: QueueCount) -> int:
-    return count.waiting + count.dispatched + count.held
+    return count.waiting + count.dispatched + count.parked
 
 
 def add_counts(one: QueueCount, other: QueueCount) -> QueueCount:
@@ -192,7 +192,7 @@ def add_counts(one: QueueCount, other: QueueCount) -> QueueCount:
     return one._replace(
         waiting=one.waiting + other.waiting,
         dispatched=one.dispatched + other.dispatched,
-        held=one.held + other.held,
+        parked=one.parked + other.parked,
         queues=one.queues + other.queues,
         since_ms=min(one.since_ms or other.since_ms, other.since_ms or one.since_ms),  # 0 means no time
         in_doubt=one.in_doubt + other.in_doubt,

@@ -1,4 +1,4 @@
-"""The open bursts (`bursts.py`) whose records a dispatcher holds back, and those of them that it is closing.
+"""The open bursts (`bursts.py`) whose records wait in a dispatcher's `Ordering`, and those of them that it is closing.
 
 A burst stays open, and collects further submits, until its order has no unfinished task and a worker is free for it.
 """
@@ -35,7 +35,7 @@ class BurstClosing:
     """
 
     def __init__(self) -> None:
-        self._held: dict[int, Counter[int]] = {}  # by order and key, the number of held records
+        self._waiting: dict[int, Counter[int]] = {}  # by order and key, the number of waiting records
         self._closing: dict[int, _Closing] = {}  # by key
         self.by_queue: Counter[QueueId] = Counter()
         self._by_tenant: Counter[tuple[str, str | None]] = Counter()  # by handler and tenant, or None for all
@@ -55,20 +55,22 @@ class BurstClosing:
         return [(each.order, key, each.revision) for key, each in self._closing.items()]
 
     def not_closing(self, orders: Iterable[int]) -> list[int]:
-        """Return the keys of these orders' held bursts that are not being closed."""
-        return [key for order in self._held.keys() & orders for key in self._held[order] if key not in self._closing]
+        """Return the keys of these orders' waiting bursts that are not being closed."""
+        return [
+            key for order in self._waiting.keys() & orders for key in self._waiting[order] if key not in self._closing
+        ]
 
-    def hold(self, order: int, key: int) -> None:
-        self._held.setdefault(order, Counter())[key] += 1
+    def add(self, order: int, key: int) -> None:
+        self._waiting.setdefault(order, Counter())[key] += 1
 
-    def release(self, order: int, key: int) -> None:
-        """Undo one call of `hold`."""
-        add_count(self._held[order], key, -1)
-        if not self._held[order]:
-            del self._held[order]
+    def remove(self, order: int, key: int) -> None:
+        """Undo one call of `add`."""
+        add_count(self._waiting[order], key, -1)
+        if not self._waiting[order]:
+            del self._waiting[order]
 
     def begin(self, order: int, key: int, revision: int, queue: QueueId) -> None:
-        """Start to close a burst at a held record, unless it is being closed at a newer one."""
+        """Start to close a burst at a waiting record, unless it is being closed at a newer one."""
         if (closing := self._closing.get(key)) is None:
             self._closing[key] = _Closing(order, revision, queue)
             self._count(queue, 1)

@@ -35,7 +35,7 @@ from quorate.consensus.ledger.packed.packed_map import PackedMap
 OPCODE = 72
 PAIRS_MAX = 2000  # per command, at 18 bytes each
 TASKS_PER_ORDER_MAX = 10_000  # every change copies the order's list
-TASKS_MAX = 2_000_000  # in all lists together; this also bounds the records that nodes keep waiting for their turn
+TASKS_MAX = 2_000_000  # in all lists together; this also bounds the records that nodes keep behind the heads
 COMPACTIONS_MAX = 8  # full lists that one command may compact by removing all executed keys, at about 2 ms each
 UNCONFIRMED_MAX = 50_000  # appends are refused while this many keys are unconfirmed
 

@@ -6,11 +6,11 @@ starts no other task of that handler, or only none of that handler and tenant if
 limit therefore has one waiter for each node and handler, however many tenants there are. Waiters are numbered by the
 time at which their tasks were first held back, and all lines are in that order.
 
-A place whose turn has come is kept only for the waiter's *patience*, in case the task still needs a worker slot or
-another limit. The patience doubles whenever it runs out, so a task that needs several scarce things gets them together
-in the end, but a task that waits for a long time reserves nothing else.
+A waiter is *ready* once its units are available. It keeps them only for its *patience*, in case the task still needs a
+worker slot or another limit. The patience doubles whenever it runs out, so a task that needs several scarce things gets
+them together in the end, but a task that waits for a long time reserves nothing else.
 
-A *proxy* waits for a tenant's limit on behalf of the nodes that could borrow the task. It ends when its turn comes.
+A *proxy* waits for a tenant's limit on behalf of the nodes that could borrow the task. It ends when it is ready.
 """
 
 from __future__ import annotations
@@ -51,14 +51,14 @@ class Waiter:
     """Waits for one task.
 
     Attributes:
-        queue: The task's queue, which is served first when the turn has come.
+        queue: The task's queue, which is served first when the waiter is ready.
         need: The limit that it waits for.
         task: None until the task's record has been read. The waiter reserves one unit meanwhile.
         units: How much it needs of that limit.
         places: The subjects in whose lines it is.
-        parked: The other queues of its handler and tenant that the dispatcher has tried since.
-        has_turn: Whether the units are available.
-        patient_until_s: When it gives up the places whose turn has come.
+        followers: The other queues of its handler and tenant that the dispatcher has tried since.
+        is_ready: Whether the units are available.
+        patient_until_s: When it gives up the places whose units are available.
         due_s: When it is examined next, unless its subject changes earlier.
     """
 
@@ -70,8 +70,8 @@ class Waiter:
     task: ReservedTask | None = None
     units: int = 0
     places: set[str] = field(default_factory=set)
-    parked: dict[QueueId, None] = field(default_factory=dict)
-    has_turn: bool = False
+    followers: dict[QueueId, None] = field(default_factory=dict)
+    is_ready: bool = False
     patient_until_s: float = math.inf
     due_s: float = math.inf
 
@@ -81,7 +81,7 @@ class Waiters:
 
     Attributes:
         blocking: By handler, the waiter that holds back all of its tasks.
-        ready: By handler, the waiters whose turn has come, as an ordered set. The caller may remove entries.
+        ready: By handler, the ready waiters, as an ordered set. The caller may remove entries.
     """
 
     def __init__(self, account: Account, on_end: Callable[[Waiter], None]) -> None:
@@ -91,7 +91,7 @@ class Waiters:
         self._waiters: dict[tuple[str, str], Waiter] = {}
         self._by_subject: dict[str, dict[Waiter, None]] = {}
         self._timers: list[tuple[float, int, Waiter]] = []  # a heap, in which some entries are outdated
-        # The number and patience of the queues that have missed a turn since they were last served.
+        # The number and patience of the queues whose patience has run out since they were last served.
         self._missed: dict[QueueId, tuple[int, float]] = {}
         self._tie_breakers = count()
 
@@ -119,7 +119,7 @@ class Waiters:
             waiter = self._waiters[queue.handler, queue.tenant] = Waiter(number, queue, need, patience_s, is_proxy)
         self._unlist(waiter)
         waiter.task = task or waiter.task
-        waiter.need, waiter.units, waiter.has_turn = need, need.units(waiter.task.cost if waiter.task else 1), False
+        waiter.need, waiter.units, waiter.is_ready = need, need.units(waiter.task.cost if waiter.task else 1), False
         waiter.places.add(need.subject)
         waiter.patient_until_s = now + waiter.patience_s if len(waiter.places) > 1 else math.inf
         self._account.set_place(need.subject, waiter.number, waiter.units)
@@ -162,7 +162,7 @@ class Waiters:
             self._examine(waiter, now, now_ms)
 
     def prune(self, has_tasks: Callable[[QueueId], bool]) -> None:
-        """Forget the missed turns of queues that were emptied, and outdated timers."""
+        """Forget the patience of queues that were emptied, and outdated timers."""
         self._missed = {queue: each for queue, each in self._missed.items() if has_tasks(queue)}
         if len(self._timers) > 2 * len(self._waiters):
             self._timers = [timer for timer in self._timers if timer[2].due_s == timer[0]]
@@ -170,28 +170,28 @@ class Waiters:
 
     def _examine(self, waiter: Waiter, now: float, now_ms: int) -> None:
         if now >= waiter.patient_until_s:
-            longest_s = max(SLOT_PATIENCE_MAX_S, waiter.patience_s) if waiter.has_turn else PATIENCE_MAX_S
+            longest_s = max(SLOT_PATIENCE_MAX_S, waiter.patience_s) if waiter.is_ready else PATIENCE_MAX_S
             waiter.patience_s = min(2 * waiter.patience_s, longest_s)
-            if waiter.has_turn:
+            if waiter.is_ready:
                 self.end(waiter)
                 self._missed[waiter.queue] = waiter.number, waiter.patience_s
                 return
             self._leave(waiter, waiter.places - {waiter.need.subject})
             waiter.patient_until_s = math.inf
-        turn_s = math.inf if waiter.has_turn else self._turn_s(waiter, now, now_ms)
-        if turn_s <= now:
-            waiter.has_turn, turn_s = True, math.inf
+        ready_s = math.inf if waiter.is_ready else self._ready_s(waiter, now, now_ms)
+        if ready_s <= now:
+            waiter.is_ready, ready_s = True, math.inf
             if waiter.is_proxy:
                 self.end(waiter)
                 return
             waiter.patient_until_s = now + min(waiter.patience_s, SLOT_PATIENCE_MAX_S)
             self.ready.setdefault(waiter.queue.handler, {})[waiter] = None
-        if (due_s := min(turn_s, waiter.patient_until_s)) < waiter.due_s:
+        if (due_s := min(ready_s, waiter.patient_until_s)) < waiter.due_s:
             waiter.due_s = due_s
             heappush(self._timers, (due_s, next(self._tie_breakers), waiter))
 
-    def _turn_s(self, waiter: Waiter, now: float, now_ms: int) -> float:
-        """Return when the waiter's turn comes if nothing changes but the time."""
+    def _ready_s(self, waiter: Waiter, now: float, now_ms: int) -> float:
+        """Return when the waiter will be ready if nothing changes but the time."""
         account, subject = self._account, waiter.need.subject
         if (missing := waiter.units - account.free(waiter.need, now_ms, waiter.number)) <= 0:
             return now

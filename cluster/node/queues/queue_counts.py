@@ -60,11 +60,11 @@ class QueueCounter:
 
     def _queue(self, handler: str, kinds: Sequence[QueueCount]) -> QueueView:
         """Describe one handler's queue. `kinds` has one count per `kind` option. `handler` is "" for `OTHERS`."""
-        empty = QueueCount(handler, kind="", lane="", waiting=0, dispatched=0, held=0, queues=0, since_ms=0)
+        empty = QueueCount(handler, kind="", lane="", waiting=0, dispatched=0, parked=0, queues=0, since_ms=0)
         total = reduce(add_counts, kinds, empty)
         running = sum(node.running.get(handler, 0) for node in self._nodes)
         # The reports were made at different moments, so the difference can be negative.
-        not_started = max(0, total.dispatched + total.held - total.in_doubt - running)
+        not_started = max(0, total.dispatched + total.parked - total.in_doubt - running)
         # A retry that was dispatched from its delay tier is in no index, but its node reports it while it waits.
         waiting = max(total.waiting + not_started, self._held[handler].total())
         reason = self._reason(total, waiting) if waiting else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords
-from quorate.cluster.node.dispatch.held import blocked_keys
+from quorate.cluster.node.dispatch.parked import blocked_keys
 from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_5
 from quorate.cluster.node.ordering.burst_rebuild import QueuedRevision, rebuilding_commands, stored_revisions
 from quorate.cluster.node.ordering.bursts import ROWS_MAX, BurstTable, drop

@@ -16,7 +16,7 @@ import time
 from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.kafka.queries.span_reader import record_keys
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
-from quorate.cluster.node.dispatch.held import blocked_keys
+from quorate.cluster.node.dispatch.parked import blocked_keys
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
 from quorate.cluster.node.topics.lost_bursts import drop_lost_bursts
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess

@@ -60,10 +60,10 @@ class QueueCount(NamedTuple):
         lane: The lane in the record of the oldest waiting task.
         waiting: Tasks that have not been dispatched.
         dispatched: Tasks that are in flight on this node, or that it has passed to another node to run.
-        held: Tasks that cannot be dispatched, because they are running elsewhere or are counted in `in_doubt`.
+        parked: Tasks that cannot be dispatched, because they are running elsewhere or are counted in `in_doubt`.
         queues: The number of queues that these tasks form. A queue counts once for each partition that it is in.
         since_ms: The wall-clock time at which the oldest waiting task was stored, or 0.
-        in_doubt: The held tasks that may or may not have taken effect, which an operator must decide.
+        in_doubt: The parked tasks that may or may not have taken effect, which an operator must decide.
         ordered: The waiting tasks that are behind another task with their order key.
     """
 
@@ -72,7 +72,7 @@ class QueueCount(NamedTuple):
     lane: str
     waiting: int
     dispatched: int
-    held: int
+    parked: int
     queues: int
     since_ms: int
     in_doubt: int = 0

@@ -45,7 +45,7 @@ TAKE_TASKS_MAX = 1000
 SERVED_MAX = 256  # waiters of one handler, per round
 # After its turn, a proxy's queue is offered for this long even if the limit is full again. A borrower then takes a
 # place of its own, so the tenant's other handlers cannot starve the queue.
-OFFERED_AFTER_TURN_S = 0.1
+OFFERED_AFTER_PROXY_S = 0.1
 
 
 class Limiting(Hold):
@@ -100,7 +100,7 @@ class Limiting(Hold):
         if (waiter := self.waiters.of(queue)) is not self._served:
             assert waiter is not None, "only the queue of a waiter is served"
             waiter.is_proxy = False
-            self._park(queue, waiter)
+            self._follow(queue, waiter)
         elif self.has_tasks(queue) or queue in self.claimed:
             mean_cost = self._mean_costs.setdefault(queue.handler, 1)
             for need in self.needs(queue):
@@ -111,22 +111,22 @@ class Limiting(Hold):
                 wanted = min(wanted, max(1, free // need.units(mean_cost)))
             else:
                 return min(wanted, TAKE_TASKS_MAX)
-        self._index.note_turn(queue)
+        self._index.note_served(queue)
         return 0
 
     def withholds(self, queue: QueueId, now: float, wall_ms: int) -> Reason | None:
         if not queue.tenant:
             return None
         waiter = self.waiters.of(queue)
-        if waiter is None and not self._is_offered_after_turn(queue, now):
+        if waiter is None and not self._is_offered_after_proxy(queue, now):
             if (need := self._full_tenant_limit(queue, wall_ms)) is not None:
                 self._mean_costs.setdefault(queue.handler, 1)
                 self.waiters.wait(queue, need, None, now, wall_ms, is_proxy=True)
             waiter = self.waiters.of(queue)
         if waiter is None or waiter.need.limit.scope != TENANT:
             return None
-        self._park(queue, waiter)
-        self._index.note_turn(queue)
+        self._follow(queue, waiter)
+        self._index.note_served(queue)
         return reason_of(self.account, waiter.need, queue.tenant, self._node.rules, wall_ms)
 
     @property
@@ -141,7 +141,7 @@ class Limiting(Hold):
         """Request permits for as many of the first records as fit, and return that number. Their keys must differ."""
         queue = records.origin.queue
         waiter, needs = self.waiters.of(queue), self.needs(queue)
-        is_next = self.waiters.blocking.get(queue.handler, waiter) is waiter and (waiter is None or waiter.has_turn)
+        is_next = self.waiters.blocking.get(queue.handler, waiter) is waiter and (waiter is None or waiter.is_ready)
         if not (is_next and self._may_use_ledger()):  # a loan may have been asked for before the limit was full or set
             return 0
         is_weighted, count = any(need.limit.weighted for need in needs), len(records.offsets)
@@ -232,13 +232,13 @@ class Limiting(Hold):
     def needed_no_permit(self, queue: QueueId) -> None:
         """Give up the turn of the queue's waiter, because the records that were taken for it needed no permit."""
         waiter = self.waiters.of(queue)
-        if waiter is not None and waiter.has_turn and waiter.queue == queue:
+        if waiter is not None and waiter.is_ready and waiter.queue == queue:
             self.waiters.end(waiter)
 
     def found_empty(self, queue: QueueId, *, is_pending: bool) -> None:
         """Handle an empty loan. `is_pending` means that the owner has tasks, but is still reading them from Kafka."""
         waiter = self.waiters.of(queue)
-        if waiter is not None and waiter.has_turn and waiter.queue == queue:
+        if waiter is not None and waiter.is_ready and waiter.queue == queue:
             if is_pending or self._index.waiting_in(queue):
                 self.waiters.ready.setdefault(queue.handler, {})[waiter] = None
             else:
@@ -301,7 +301,7 @@ class Limiting(Hold):
     def _waiter_before(self, queue: QueueId) -> Waiter | None:
         """Return the waiter that the queue is held back for, unless its turn has come and it only lacks a worker."""
         for waiter in (self.waiters.of(queue), self.waiters.blocking.get(queue.handler)):
-            if waiter is not None and not waiter.has_turn:
+            if waiter is not None and not waiter.is_ready:
                 return waiter
         return None
 
@@ -311,10 +311,10 @@ class Limiting(Hold):
         own = (need for need in self.needs(queue) if need.limit.scope == TENANT)
         return next((need for need in own if self.account.free(need, wall_ms) < 1), None)
 
-    def _is_offered_after_turn(self, queue: QueueId, now: float) -> bool:
+    def _is_offered_after_proxy(self, queue: QueueId, now: float) -> bool:
         if queue not in self._offered_until_s:
             return False
-        until_s = self._offered_until_s[queue] = self._offered_until_s[queue] or now + OFFERED_AFTER_TURN_S
+        until_s = self._offered_until_s[queue] = self._offered_until_s[queue] or now + OFFERED_AFTER_PROXY_S
         if now >= until_s:
             del self._offered_until_s[queue]
         return now < until_s
@@ -327,20 +327,20 @@ class Limiting(Hold):
     def _wait(self, queue: QueueId, need: Need, task: ReservedTask | None, now: float, wall_ms: int) -> None:
         self.waiters.wait(queue, need, task, now, wall_ms)
         if (waiter := self.waiters.of(queue)) is not None:
-            self._park(queue, waiter)
+            self._follow(queue, waiter)
             if waiter.queue == queue:
                 self._borrower.keep(queue, task and task.origin)
 
-    def _park(self, queue: QueueId, waiter: Waiter) -> None:
+    def _follow(self, queue: QueueId, waiter: Waiter) -> None:
         if queue != waiter.queue:
-            waiter.parked[queue] = None
+            waiter.followers[queue] = None
 
     def _ended(self, waiter: Waiter) -> None:
         """Let the dispatcher and the lender try the queues of a waiter again."""
-        queues = {waiter.queue: None, **waiter.parked}
+        queues = {waiter.queue: None, **waiter.followers}
         self._borrower.forget(waiter.queue)
         self._index.woken |= queues
-        if waiter.is_proxy and waiter.has_turn:
+        if waiter.is_proxy and waiter.is_ready:
             self._offered_until_s |= queues
 
 

@@ -39,7 +39,7 @@ class Parents(Hold):
         if (queue.handler, queue.tenant) not in self._full:
             return wanted
         self._held[queue] = None
-        self._index.note_turn(queue)
+        self._index.note_served(queue)
         return 0
 
     def explain(self, queue: QueueId, wall_ms: int) -> Reason | None:

@@ -40,7 +40,7 @@ class Pauses(Hold):
     def withholds(self, queue: QueueId, now: float, wall_ms: int) -> Reason | None:
         if (reason := self.reason(queue)) is TENANT_PAUSED:
             self._of_tenants[queue] = None
-            self._index.note_turn(queue)
+            self._index.note_served(queue)
         return reason
 
     def review(self, wall_ms: int) -> Iterator[int]:

@@ -63,11 +63,11 @@ class InFlight(Hold):
 
     def begin_round(self, bytes_free: int) -> None:
         self._bytes_left, self._bytes_taken = bytes_free, {}
-        self._bytes_max = bytes_free + sum(self._node.held_bytes.values())
+        self._bytes_max = bytes_free + sum(self._node.in_flight_bytes.values())
 
     def poll(self, now: float, wall_ms: int) -> None:
         """Follow the tasks that have arrived or ended since the round."""
-        self.begin_round(self._bytes_max - sum(self._node.held_bytes.values()))
+        self.begin_round(self._bytes_max - sum(self._node.in_flight_bytes.values()))
 
     def took(self, handler: str, size_bytes: int) -> None:
         self._bytes_left -= size_bytes
@@ -75,5 +75,5 @@ class InFlight(Hold):
 
     def bytes_allowed(self, handler: str) -> int:
         """Return how many more bytes of bodies a handler may take. It must leave as many free as it has in flight."""
-        held_bytes = self._node.held_bytes.get(handler, 0) + self._bytes_taken.get(handler, 0)
-        return (self._bytes_left - held_bytes + 1) // 2
+        in_flight_bytes = self._node.in_flight_bytes.get(handler, 0) + self._bytes_taken.get(handler, 0)
+        return (self._bytes_left - in_flight_bytes + 1) // 2

@@ -215,7 +215,7 @@ class Index:
             self.cached_bytes += subqueue.cached_bytes - bytes_before
             self._adjust_waiting(subqueue, -len(offsets))
             partition = self.partitions[subqueue.origin.assignment]
-            self._note_turn(queue, subqueues)
+            self._note_served(queue, subqueues)
             to_claim = self._to_claim.get(subqueue.origin.assignment)
             must_claim = to_claim is not None and to_claim.intersect(BitMap64(offsets))
             # Only records below `end`, where the log ended when this node got the partition, can be suspects.
@@ -230,11 +230,11 @@ class Index:
                 self.to_prefetch.add(subqueue)
         return records
 
-    def note_turn(self, queue: QueueId) -> None:
-        """Note that a queue has had a turn, so that the tenants in an overflow do not wait for it."""
-        self._note_turn(queue, self.subqueues_of(queue))
+    def note_served(self, queue: QueueId) -> None:
+        """Note that a queue was served or held back, so that the tenants in an overflow do not wait for it."""
+        self._note_served(queue, self.subqueues_of(queue))
 
-    def _note_turn(self, queue: QueueId, subqueues: Iterable[Subqueue]) -> None:
+    def _note_served(self, queue: QueueId, subqueues: Iterable[Subqueue]) -> None:
         for subqueue in subqueues if queue.tenant else ():
             self.partitions[subqueue.origin.assignment].unserved.discard(queue)
 

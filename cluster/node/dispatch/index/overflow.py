@@ -5,7 +5,7 @@ of their arrival, so only the first of them need one. The tasks of the later one
 has only their offsets and is never dispatched. When few *unserved* tenants are left, the head of the overflow is read
 from Kafka again and sorted by tenant.
 
-A tenant stops counting after its first turn, so neither a long backlog nor a tenant's limit holds up the overflow.
+A tenant stops counting once it is first served, so neither a long backlog nor a tenant's limit holds up the overflow.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def may_overflow(queue: QueueId) -> bool:
 
 
 class UnservedTenants:
-    """The tenants' queues in one partition that have not had a turn."""
+    """The tenants' queues in one partition that have not been served."""
 
     def __init__(self) -> None:
         self._overflows: dict[QueueId, QueueId] = {}

@@ -72,7 +72,7 @@ class Subqueue:
 
     - Waiting, with its body cached in a chunk. `take` returns only such tasks.
     - Waiting, without a cached body. Its offset is in `uncached`.
-    - *Taken*: in progress here, passed to another node, or held back. Its offset is only in `open`. A taken task can be
+    - *Taken*: in progress here, passed to another node, or parked. Its offset is only in `open`. A taken task can be
       *given back*, and then waits again.
 
     A dependent counts as taken until it is *released* from its gate.
@@ -257,7 +257,7 @@ def among(group: RecordGroup, offsets: BitMap64) -> RecordGroup:
 
 
 class PrefetchQueue:
-    """Subqueues that wait for a read from Kafka. Handlers take turns, so one with many tenants delays no other."""
+    """Subqueues that wait for a read from Kafka. Handlers alternate, so one with many tenants delays no other."""
 
     def __init__(self) -> None:
         self._by_handler: OrderedDict[str, OrderedDict[Subqueue, None]] = OrderedDict()

@@ -75,7 +75,7 @@ class Lender:
 
     def __init__(self, index: Index, ledger: Ledger, node: NodeState, holds: Sequence[Hold]) -> None:
         self._index, self._ledger, self._node, self._holds = index, ledger, node, holds
-        # The queues that may have tasks to offer, in the order of their turns. A borrower treats a group's alike.
+        # The queues that may have tasks to offer, least recently lent first. A borrower treats a group's alike.
         self._groups: dict[Hashable, OrderedDict[QueueId, None]] = {}
         self._has_peers = False  # a single node does not maintain `_groups`
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
@@ -228,7 +228,7 @@ class Lender:
         if keys and (subqueue := self._index.subqueue(open_loan.origin)) is not None:
             self._index.to_prefetch.add(subqueue)  # or the next loan would overtake them
             self.wake([open_loan.origin.queue])
-            self._move(open_loan.origin.queue, to_back=False)  # it has not had its turn
+            self._move(open_loan.origin.queue, to_back=False)  # as if it had not been lent from
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:

@@ -64,7 +64,7 @@ def test_a_node_without_measurements_adds_slots_but_does_not_lower_the_mean() ->
 
 
 def test_held_tasks_and_those_of_paused_or_missing_handlers_count_as_parked() -> None:
-    seen = count(node(tasks("a", 1, held=2), tasks("b", 10, dispatched=20), tasks("gone", 100)), paused={"b"})
+    seen = count(node(tasks("a", 1, parked=2), tasks("b", 10, dispatched=20), tasks("gone", 100)), paused={"b"})
     assert {lane: one.records for lane, one in seen.lanes.items() if one.records} == {
         LANE: 21,
         "parked": 112,

@@ -173,15 +173,16 @@ def test_a_handler_with_large_arguments_leaves_half_of_the_bytes_in_flight_to_th
 
     def dispatch() -> Counter[str]:
         found = only(
-            Deliver, node.queues.dispatch(Capacity(100), 2_000_000 - sum(node.state.held_bytes.values()), *node.time)
+            Deliver,
+            node.queues.dispatch(Capacity(100), 2_000_000 - sum(node.state.in_flight_bytes.values()), *node.time),
         )
         return Counter(each.records.origin.queue.handler for each in found for _ in each.records.offsets)
 
     assert dispatch() == {"a": 10, "b": 5}
-    node.state.held_bytes["a"] = 1_000_000
+    node.state.in_flight_bytes["a"] = 1_000_000
     node.submit(B, 5)
     assert dispatch() == {"b": 5}
-    node.state.held_bytes["a"] = 0
+    node.state.in_flight_bytes["a"] = 0
     assert dispatch() == {"a": 10}
 
 

@@ -16,8 +16,8 @@ pytestmark = pytest.mark.unit
 
 
 @given(st.integers(0, 50), st.dictionaries(st.integers(1, 99), st.integers(0, 20), max_size=6), st.integers(0, 9))
-def test_all_is_given_out_and_equally(total: int, wants: dict[int, int], turn: int) -> None:
-    parts = divide_fairly(total, wants, turn)
+def test_all_is_given_out_and_equally(total: int, wants: dict[int, int], rotation: int) -> None:
+    parts = divide_fairly(total, wants, rotation)
     assert sum(parts.values()) == min(total, sum(wants.values()))
     assert all(parts[one] <= wants[one] for one in wants)
     short = [parts[one] for one in wants if parts[one] < wants[one]]
@@ -31,16 +31,16 @@ class Node:
         self.session, self.mine = session, Share(0, 0)
         self.queued = self.running = self.limit = self.ran = 0
 
-    def look(self, ledger: Driver, total: int, turn: int, rng: Random) -> None:
+    def look(self, ledger: Driver, total: int, rotation: int, rng: Random) -> None:
         shares = ledger.machine.shares.of("charge")
         others = {one: share for one, share in shares.items() if one != self.session}
         used = LocalUsage(self.queued, self.running, self.limit)
-        asked = plan_share(total, self.session, self.mine, others, used, turn)
+        asked = plan_share(total, self.session, self.mine, others, used, rotation)
         self.queued += rng.choice((0, 0, 3))
         self.work(rng)  # the executor hears of its limit a moment later
         self.limit = asked.limit
-        if self.mine != (asked.hold, asked.wanted):
-            row = ShareRow("charge", total, asked.hold, asked.wanted)
+        if self.mine != (asked.amount, asked.wanted):
+            row = ShareRow("charge", total, asked.amount, asked.wanted)
             [held] = ledger.do(operations.share([row]), self.session)
             self.mine = Share(held, asked.wanted)
 

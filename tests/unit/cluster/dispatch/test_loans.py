@@ -67,11 +67,11 @@ def test_all_of_a_handlers_many_tenants_are_offered_in_turn() -> None:
     node, queues = OneNode(), [A._replace(tenant=str(number)) for number in range(3 * OFFERS_PER_HANDLER)]
     for queue in queues:
         node.submit(queue, 2)
-    assert offered(node, 3) == set(queues[:OFFERS_PER_HANDLER]), "a queue keeps its turn until a task is lent"
+    assert offered(node, 3) == set(queues[:OFFERS_PER_HANDLER]), "a queue stays in front until a task is lent"
     node.receive(Ask(1, queues[0], 1))
     assert offered(node, 0.6) == set(queues[1 : OFFERS_PER_HANDLER + 1])
     node.receive(Settle(1, [], [0]))
-    assert queues[0] in offered(node, 0.6), "a returned task has not had its turn"
+    assert queues[0] in offered(node, 0.6), "a returned task goes back to the front"
     node.state.are_limits_known = False
     assert offered(node, 3) == set(queues)
 
@@ -191,5 +191,5 @@ def test_no_sequence_of_messages_loses_a_task_or_leaks_a_count(messages: list[by
     node.run(2 * SILENCE_S, 0.5)
     [count] = node.queues.summary.counts or [None]
     assert (count.waiting if count else 0) >= len(set(range(5)) - reported)
-    assert count is None or count.dispatched == count.held == 0
+    assert count is None or count.dispatched == count.parked == 0
     assert not any((node.queues._in_flight.tasks, node.queues._lender.keys, node.queues._borrower.loans()))

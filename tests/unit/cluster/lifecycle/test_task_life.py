@@ -643,13 +643,13 @@ def test_runs_without_a_claim_are_marked_together_and_complete_each_at_its_own_p
     flow, other = Flow(), ORIGIN._replace(partition=1)
     arrived = RecordsArrived(records=[unclaimed(1), unclaimed(2, offset=50, origin=other), unclaimed(3, offset=11)])
     assert flow.handle(arrived) == [Run(tasks=[task(1, key) for key in (1, 2, 3)], session=0)]
-    assert flow.core.held_bytes == {"h": 15}
+    assert flow.core.in_flight_bytes == {"h": 15}
     assert flow.handle(RunsSucceeded(keys=[1, 2, 3])) == [MarkUnclaimed(keys=[1, 2, 3], outcome="done")]
     assert flow.handle(MarkAnswered(keys=[1, 2, 3], answers=[ExecuteAnswer.NEW] * 3)) == [
         Complete(origin=ORIGIN, offsets=[10, 11]),
         Complete(origin=other, offsets=[50]),
     ]
-    assert (len(flow.core), flow.core.held_bytes) == (0, {})
+    assert (len(flow.core), flow.core.in_flight_bytes) == (0, {})
 
 
 def test_each_mark_without_a_claim_waits_for_its_own_result() -> None:
@@ -671,7 +671,7 @@ def test_a_second_record_of_a_run_without_a_claim_never_runs() -> None:
 def test_a_run_without_a_claim_that_has_no_outcome_is_given_back(ending: Ending) -> None:
     flow = Flow(unclaimed())
     assert flow.handle(ended(ending)) == GIVEN_BACK
-    assert (len(flow.core), flow.core.held_bytes) == (0, {})
+    assert (len(flow.core), flow.core.in_flight_bytes) == (0, {})
 
 
 @pytest.mark.parametrize("ending", [Ending.CANCELLED, Ending.EXPIRED])

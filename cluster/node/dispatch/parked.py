@@ -1,6 +1,6 @@
 """Sets aside Kafka records whose tasks cannot be dispatched yet, and detects when that changes.
 
-A record is *held*, outside its queue, for one of four reasons:
+A record is *parked*, outside its queue, for one of four reasons:
 
 - The open session of another node has claimed its key.
 - Its key is in doubt.
@@ -8,7 +8,7 @@ A record is *held*, outside its queue, for one of four reasons:
 - Its task is being cancelled, and some node has yet to acknowledge that. That node may be running the task without a
   claim, and marking the task as cancelled now would override its success.
 
-The record is held until the reason goes away, or until the ledger records the key as executed. Held keys are polled in
+The record is parked until the reason goes away, or until the ledger records the key as executed. Parked keys are polled in
 the local replica of the ledger, which costs no network traffic.
 """
 
@@ -25,7 +25,7 @@ from quorate.consensus import Claim, ClaimState
 
 POLL_S = 0.05
 POLL_KEYS_MAX = 500
-HELD_RECORD_BYTES = 400  # the estimated memory per held key
+PARKED_RECORD_BYTES = 400  # the estimated memory per parked key
 
 Entry = tuple[RecordOrigin, int]  # a record's queue and partition, and its offset
 
@@ -45,14 +45,14 @@ def blocked_keys(claims: Collection[Claim], ledger: Ledger, *, own_is_free: bool
     return {claim.key for claim in active if claim.state is ClaimState.IN_DOUBT or claim.session in open_sessions}
 
 
-class HeldRecords:
-    """The held records, by key.
+class ParkedRecords:
+    """The parked records, by key.
 
     A key can stay in doubt for a long time, so such keys are kept apart. They are polled again only after the ledger
     reports that some key is no longer in doubt.
 
     Attributes:
-        counts: The number of held records in each queue and partition.
+        counts: The number of parked records in each queue and partition.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState) -> None:
@@ -94,7 +94,7 @@ class HeldRecords:
         self.discard([*self._polled, *self._in_doubt], lambda entry: entry[0].assignment == assignment)
 
     def poll(self, is_busy: Callable[[int], bool], now: float) -> tuple[list[Entry], list[Entry]]:
-        """Remove the records that need no longer be held, and return them as `(finished, free)`.
+        """Remove the records that need no longer be parked, and return them as `(finished, free)`.
 
         The keys of the `finished` records have been executed, and the `free` records may be dispatched again.
         `is_busy(key)` says whether the task is in flight on this node or has been lent to another node.
@@ -105,7 +105,7 @@ class HeldRecords:
         # The ledger's counter of resolved doubts has changed, so poll the keys in doubt again.
         if (ended := self._ledger.doubts_ended()) != self._doubts_ended:
             self._doubts_ended, self._polled, self._in_doubt = ended, self._polled | self._in_doubt, {}
-        # Keys that stay blocked are inserted again at the end, so all keys get their turn.
+        # Keys that stay blocked are inserted again at the end, so every key is polled eventually.
         keys = list(islice(self._polled, POLL_KEYS_MAX))
         # Read the claims before asking which keys are executed. Executing a key removes its claim, so in the opposite
         # order, a key that is executed between the two reads would look free.
