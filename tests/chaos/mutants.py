@@ -127,7 +127,7 @@ MUTANTS: dict[str, Mutant] = {
             ),
         )
     ),
-    "Ordered tasks do not wait for their turn": Mutant(
+    "Ordered tasks do not wait for their predecessors": Mutant(
         (Edit("cluster/node/dispatch/ordering.py", "if not queue.ordered:", "if True:"),)
     ),
     "A debounced submit joins a task that has started": Mutant(

@@ -109,7 +109,7 @@ HAND_ON_MUTANTS = {
     ),
     "a-time-slice-never-ends": Mutant((account, "TIME_SLICE_S", 60.0), LATE, sharing_one_unit),
     "free-units-count-as-spare": Mutant(
-        [(Account, "reusable", Account.grantable), (Account, "reuse", lambda self, take: self.reused.append(take))],
+        [(Account, "reusable", Account.grantable), (Account, "reuse", lambda self, take: self._reused.append(take))],
         EXCEEDED,
         sharing_one_unit,
     ),

@@ -99,11 +99,11 @@ def _oldest_waiting(self: Partition) -> int:
 
 
 def _forget_lent_keys(self: Delivery, records: RawRecords, *, is_lending: bool) -> Any:
-    keys, self._lender.keys = self._lender.keys, type(self._lender.keys)()
+    keys, self._lender._keys = self._lender._keys, type(self._lender._keys)()
     try:
         return _admit(self, records, is_lending=is_lending)
     finally:
-        self._lender.keys = keys
+        self._lender._keys = keys
 
 
 def _lend_running_keys(self: Delivery, records: RawRecords, *, is_lending: bool) -> Any:

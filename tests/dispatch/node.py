@@ -114,32 +114,32 @@ class Node:
         """Return the counts and structures that are not empty. A node without tasks has none."""
         tasks, queues = self.flow._tasks, self.flow._queues
         index, lender, borrower = queues._index, queues._lender, queues._borrower
-        limiting, account = queues._limiting, queues._limiting.account
+        limiting, account = queues._limiting, queues._limiting._account
         parts = {
             "tasks": len(tasks) or tasks.life.in_flight_bytes or tasks._driver.starting,
             "executor": len(self.workers),
-            "in flight": queues._in_flight.tasks,
+            "in flight": queues._in_flight._tasks,
             "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,
             "parked": len(queues._parked) or queues._parked.counts,
             "ordering": len(ordering := queues._ordering) or ordering.cached_bytes or ordering._counts_by_order,
             "dependents": len(queues._dependents) or queues._dependents.cached_bytes or index.gated or index.unread,
-            "lent": lender.keys or lender._loans or any(lender._groups.values()),
-            "borrowed": borrower.asks or list(borrower.loans()) or +borrower.offered() or borrower._kept,
-            "sweep": queues._sweep.copies_in_flight or queues._sweep._passes or queues._sweep.copied_busy,
+            "lent": lender._keys or lender._loans or any(lender._groups.values()),
+            "borrowed": borrower.open_asks() or list(borrower.loans()) or +borrower.offered() or borrower._kept,
+            "sweep": queues._sweep._copies_in_flight or queues._sweep._passes or queues._sweep._copied_busy,
             "rereads": queues._rereads._open,
             "permits": len(self.flow._permits) or account._held or account._unconfirmed or bool(account),
             "places": account._places or account._slice_ends_s,
             "early successors": tasks.state.predecessors or queues._ordering._passed,
-            "limiting": list(limiting.waiters)
-            or limiting.waiters.ready
-            or limiting.waiters._by_subject
+            "limiting": list(limiting._waiters)
+            or limiting._waiters._ready
+            or limiting._waiters._by_subject
             or limiting._offered_until_s
-            or list(limiting.claimed)
-            or limiting.claimed.ready
-            or len(queues._holds.pauses),
-            "filling": bool(queues._holds.filling),
+            or list(queues._claimed)
+            or queues._claimed.ready()
+            or len(queues._holds._pauses),
+            "filling": bool(queues._filling),
             "reasons": queues.summary.reasons,
             "dispatcher": queues._dispatcher._queued,
         }

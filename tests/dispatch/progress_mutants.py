@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.cluster.node.dispatch.delivery import Delivery
 from quorate.cluster.node.dispatch.holds import limiting
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
 from quorate.cluster.node.dispatch.holds.pauses import Pauses
 from quorate.cluster.node.dispatch.holds.workers import Workers
 from quorate.cluster.node.dispatch.loans.borrower import Borrower
+from quorate.cluster.node.dispatch.permitting import Permitting
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.log.reasons import Cause, Reason
 from tests.dispatch import quotas
 from tests.dispatch.mutant import Mutant
 
-_is_useless, _start, _reason_of = Limiting._is_useless, Delivery.start, limiting.reason_of
+_is_useless, _start, _reason_of = Limiting._is_useless, Permitting.start, limiting.reason_of
 
 
 def _nothing(*_: Any, **__: Any) -> None:
@@ -24,14 +24,14 @@ def _nothing(*_: Any, **__: Any) -> None:
 
 
 def _keep_every_reservation(self: Limiting, waiter: Any, wall_ms: int) -> bool:
-    return not self.has_tasks(waiter.queue)
+    return not self._available.has_tasks(waiter.queue)
 
 
-def _permit_first(self: Delivery, records: Any, now: float, wall_ms: int) -> int:
+def _permit_first(self: Permitting, records: Any, now: float, wall_ms: int) -> int:
     if not (records.offsets and self._limiting.applies_to(records.origin.queue)):
         return _start(self, records, now, wall_ms)
     count = self._limiting.request(records.only([0]), now, wall_ms)
-    self.put_back(records, count, now)
+    self._delivery.put_back(records, count, now)
     return count
 
 
@@ -54,7 +54,7 @@ PROGRESS_MUTANTS = {
         _STALE, IDLE, lambda _: quotas.abandoned_reservation("", expires_s=1.0)
     ),
     "the-permit-comes-before-the-ledger-check": Mutant(
-        [(Delivery, "start", _permit_first), _STALE], IDLE, quotas.handed_over
+        [(Permitting, "start", _permit_first), _STALE], IDLE, quotas.handed_over
     ),
     "an-owner-offers-tenants-at-their-limit": Mutant(
         (Limiting, "withholds", _nothing), IDLE, lambda _: quotas.crowded(0, 40)
@@ -63,7 +63,7 @@ PROGRESS_MUTANTS = {
         (Borrower, "keep", _nothing), LATE, quotas.expensive_for_its_tenant
     ),
     "a-settling-task-holds-its-permit": Mutant(
-        [(Delivery, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], IDLE, quotas.settling
+        [(Permitting, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], IDLE, quotas.settling
     ),
     "an-unsure-check-holds-the-permit": Mutant((TaskPermits, "give_up", _nothing), LATE, quotas.unsure),
     "a-checked-task-needs-no-permit": Mutant((TaskPermits, "defer", _nothing), "limit exceeded", quotas.settling),

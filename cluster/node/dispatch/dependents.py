@@ -31,13 +31,12 @@ from quorate.cluster.node.dependencies.verdict import (
     rewritten,
 )
 from quorate.cluster.node.dispatch.delivery import Delivery
-from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.subqueue import Subqueue, among, select
-from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Vanished, Watch
+from quorate.cluster.node.dispatch.instructions import AddInstruction, Ledger, NodeState, Vanished, Watch
 from quorate.cluster.node.dispatch.sweep import Sweep
 from quorate.cluster.values.dependencies import Dependencies, dependencies_of
-from quorate.cluster.values.formats.envelope import decode_envelope, keys_or_zeros
+from quorate.cluster.values.formats.envelope import decode_envelope, envelope_or_none, keys_or_zeros
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.log_events import Fetched
 from quorate.cluster.values.log.records import RawRecords
@@ -55,13 +54,16 @@ _Awaited = TypeVar("_Awaited")
 
 
 class Dependents:
-    """The blocked records, by the key that each watches. Instructions are appended to `delivery.out`.
+    """The blocked records, by the key that each watches.
 
     Attributes:
         cached_bytes: The size of the cached bodies.
     """
 
-    def __init__(self, index: Index, delivery: Delivery, sweep: Sweep, ledger: Ledger, node: NodeState) -> None:
+    def __init__(
+        self, index: Index, delivery: Delivery, sweep: Sweep, ledger: Ledger, node: NodeState, instruct: AddInstruction
+    ) -> None:
+        self._instruct = instruct
         self._index, self._delivery, self._sweep, self._ledger, self._node = index, delivery, sweep, ledger, node
         self._watched = KeySet()
         self._by_unfinished: dict[int, list[_Entry]] = {}
@@ -105,7 +107,7 @@ class Dependents:
                 missing -= BitMap64(group.offsets)
         if missing:
             self._index.remove(subqueue.origin, list(missing))
-            self._delivery.out.append(Vanished(subqueue.origin, len(missing)))
+            self._instruct(Vanished(subqueue.origin, len(missing)))
         self.read(subqueue.origin.assignment, fetched.groups, now, wall_ms)
 
     def poll(self, now: float, wall_ms: int) -> None:
@@ -198,7 +200,7 @@ class Dependents:
                 case _:
                     ending.setdefault(verdict, []).append(at)
         if watched:
-            self._delivery.out.append(Watch(watched))
+            self._instruct(Watch(watched))
         if starting:
             self._index.release(subqueue, select(group, starting), now, wall_ms)
         for verdict, positions in ending.items():
@@ -227,7 +229,7 @@ class Dependents:
         copies = (rewritten(decode_envelope(value), verdict) for value in records.values)
         queue = subqueue.origin.queue
         values = [header_of(queue._replace(dependent=is_dependent)) + value for value, is_dependent in copies]
-        self._delivery.out.append(self._sweep.copy(subqueue.origin, records.offsets, records.keys, values))
+        self._instruct(self._sweep.copy(subqueue.origin, records.offsets, records.keys, values))
 
     def _add(
         self, by_key: dict[_Awaited, list[_Entry]], key: _Awaited, subqueue: Subqueue, offset: int, body: bytes

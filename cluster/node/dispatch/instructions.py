@@ -6,7 +6,7 @@ out. It reads the node's state through the three protocols at the end of this mo
 
 from __future__ import annotations
 
-from collections.abc import Collection, Container, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Hashable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Protocol
 
 from quorate.cluster.node.dependencies.links import Outcomes
@@ -153,6 +153,7 @@ Effect = (
     | Progress
 )
 Instruction = Deliver | Effect
+AddInstruction = Callable[[Instruction], None]  # to those that the current call of `TaskQueues` returns
 
 
 class Ledger(Outcomes, Protocol):

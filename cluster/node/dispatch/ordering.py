@@ -36,11 +36,11 @@ from typing import NamedTuple
 
 from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.dispatch.index.index import Index
-from quorate.cluster.node.dispatch.instructions import Ledger, Propose
+from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Propose
 from quorate.cluster.node.dispatch.order_confirmation import OrderConfirmation
 from quorate.cluster.node.ordering.burst_closing import BurstClosing
 from quorate.cluster.node.ordering.key_list import KeyList
-from quorate.cluster.node.ordering.task_order import OrderTable, Pair
+from quorate.cluster.node.ordering.task_order import Pair
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, encode_key, keys_or_zeros
 from quorate.cluster.values.formats.log_record import RecordGroup
@@ -75,16 +75,18 @@ class Ordering:
 
     To `index`, these records look like dispatched ones: unfinished, but not in a queue. Their number is bounded by the
     size limit of `table`, the part of the ledger that stores the orders. A record's `origin` is its queue and
-    partition. Every `now` is a time on the monotonic clock. `predecessors` is as in `NodeState`.
+    partition. Every `now` is a time on the monotonic clock.
 
     Attributes:
         cached_bytes: The total size of the waiting records' values.
-        closing: The bursts that are being closed.
     """
 
-    def __init__(self, index: Index, ledger: Ledger, table: OrderTable, predecessors: dict[int, int]) -> None:
-        self._index, self._ledger, self._table = index, ledger, table
-        self._predecessors = predecessors
+    def __init__(self, index: Index, closing: BurstClosing, ledger: Ledger, node: NodeState) -> None:
+        self._index = index
+        self._closing = closing
+        self._ledger = ledger
+        self._table = table = node.orders
+        self._predecessors = node.predecessors
         self._passed: set[int] = set()  # the keys in `predecessors` that have not been taken yet
         # The waiting records, by origin and then by offset, roughly oldest first.
         self._records: dict[RecordOrigin, dict[int, _BlockedRecord]] = {}
@@ -98,7 +100,6 @@ class Ordering:
         self._disruptions = table.disruptions
         self._confirmation = OrderConfirmation(ledger, table)
         self.scanned = self._confirmation.scanned
-        self.closing = BurstClosing()
         self._closed: dict[QueueId, Counter[RecordOrigin]] = {}  # how many records were put back once they were closed
         # By handler, an ordered set of the queues that could not close another burst.
         self._stalled: dict[str, dict[QueueId, None]] = {}
@@ -120,6 +121,10 @@ class Ordering:
         records = self._records.get(origin)
         return (len(records), next(iter(records.values())).submitted_ms) if records else (0, 0)
 
+    def is_closing(self, queue: QueueId) -> bool:
+        """Return whether the ledger is closing a burst of this queue."""
+        return queue in self._closing.by_queue
+
     def closed(self) -> list[tuple[QueueId, int]]:
         """Return the queues whose next tasks have had their bursts closed, with the number for each partition."""
         return [(queue, tasks) for queue, origins in self._closed.items() for tasks in origins.values()]
@@ -139,19 +144,19 @@ class Ordering:
 
         A burst that this starts to close counts toward `count`. `closable` limits their number, by default to `count`
         minus those of the queue that are being closed already. If that stops the call, the result is None, and the
-        queue appears in `Index.woken` when a closing has ended.
+        queue is woken when a closing has ended.
         """
         if not queue.ordered:
             return self._index.take(queue, count, bytes_max, now, wall_ms)
-        closing_max = len(self.closing) + (count - self.closing.by_queue[queue] if closable is None else closable)
+        closing_max = len(self._closing) + (count - self._closing.by_queue[queue] if closable is None else closable)
         if (records := self._take_closed(queue, count, bytes_max, now, wall_ms)) is not None:
             return self._keep_non_heads(records, count, closing_max, now, is_lending)
-        closing = len(self.closing)
+        closing = len(self._closing)
         for size in (count, LOOKAHEAD):  # if all of the first batch must wait, look further ahead
             if (batch := self._index.take(queue, size, bytes_max, now, wall_ms)) is None:
                 break
             records = self._keep_non_heads(batch, count, closing_max, now, is_lending)
-            if records is None or records.offsets or len(self.closing) > closing:
+            if records is None or records.offsets or len(self._closing) > closing:
                 break
         return records
 
@@ -174,7 +179,7 @@ class Ordering:
             self._records.pop(origin, None)
         for offset, (order, key, value, _, _, is_open) in removed.items():
             if is_open:
-                self.closing.remove(order, key)
+                self._closing.remove(order, key)
                 self._end_closing(key)
             self.cached_bytes -= len(value)
             self._locations[key].remove((origin, offset))
@@ -225,7 +230,7 @@ class Ordering:
                 self._passed.discard(key)
         if (due_s := self.next_poll_s) is not None and now >= due_s:
             self._requeue_heads(now)
-            closes += map(Propose, self.closing.commands(now))
+            closes += map(Propose, self._closing.commands(now))
             if now >= self._next_review_s:
                 self._drop_finished(now)
         for queue in [queue for queue in self._closed if not self._index.waiting_in(queue)]:
@@ -240,11 +245,11 @@ class Ordering:
         # Find the new heads of the orders whose head has finished, and put their records back in their queues.
         advanced = compress(self._heads, self._ledger.executed(list(self._heads.values())))
         heads = [self._refresh_head(order) for order in {*advanced, *self._orders_to_refresh}]
-        for key in filter(self.closing.__contains__, heads):
+        for key in filter(self._closing.__contains__, heads):
             for origin, _ in self._locations[key]:
                 self._closed.setdefault(origin.queue, Counter())[origin] += 1
         self._end_failed_closings()
-        self._requeue([*heads, *self.closing.not_closing(self._orders_to_refresh)], now)
+        self._requeue([*heads, *self._closing.not_closing(self._orders_to_refresh)], now)
         refreshed_s = POLL_S_PER_REFRESHED_ORDER * len(self._orders_to_refresh)
         self._earliest_poll_s = now + POLL_S_PER_ORDER * len(self._heads) + refreshed_s
 
@@ -260,7 +265,7 @@ class Ordering:
 
     def _end_failed_closings(self) -> None:
         """Give up the closings that the ledger will ignore, because of a newer submit, a cancellation or another task."""
-        rows = self.closing.revisions()
+        rows = self._closing.revisions()
         for (order, key, revision), is_executed in zip(
             rows, self._ledger.executed([key for _, key, _ in rows]), strict=True
         ):
@@ -268,8 +273,8 @@ class Ordering:
                 self._end_closing(key)
 
     def _end_closing(self, key: int) -> None:
-        if key in self.closing:
-            self._index.woken |= self._stalled.pop(self.closing.end(key).handler, {})
+        if key in self._closing:
+            self._index.wake(self._stalled.pop(self._closing.end(key).handler, ()))
 
     def _drop_finished(self, now: float) -> None:
         """Drop the records that are superseded, or whose tasks are already finished."""
@@ -288,7 +293,7 @@ class Ordering:
 
         The records beyond `count` are put back, and so are all from the first burst that exceeds `closing_max`.
         """
-        origin, keys, closing = records.origin, keys_or_zeros(records.keys), self.closing
+        origin, keys, closing = records.origin, keys_or_zeros(records.keys), self._closing
         ready_positions, finished_offsets = list[int](), []
         closing_before, unread = len(closing), range(0)
         head_and_keys = cache(self._head_and_keys)
@@ -339,12 +344,12 @@ class Ordering:
 
     def _stall(self, queue: QueueId) -> None:
         """Let the dispatcher forget a queue until a closing ends. It may have asked for the queue's other variant."""
-        self._index.woken.pop(queue, None)
+        self._index.cancel_wake(queue)
         self._stalled.setdefault(queue.handler, {}).update(dict.fromkeys((queue, queue.other_variant())))
 
     def _add(self, origin: RecordOrigin, offset: int, record: _BlockedRecord) -> None:
         is_over_budget = self.cached_bytes + len(record.value) > CACHE_SHARE * self._index.cache_bytes
-        if is_over_budget and record.key not in self.closing:
+        if is_over_budget and record.key not in self._closing:
             record = record._replace(value=b"")
         self._records.setdefault(origin, {})[offset] = record
         self._locations.setdefault(record.key, []).append((origin, offset))

@@ -15,7 +15,7 @@ the local replica of the ledger, which costs no network traffic.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from itertools import islice
 
 from quorate.cluster.node.counters import add_count
@@ -79,7 +79,11 @@ class ParkedRecords:
         self._polled.setdefault(key, self._in_doubt.pop(key, [])).append((origin, offset))
         self.counts[origin] += 1
 
-    def discard(self, keys: Iterable[int], is_gone: Callable[[Entry], bool]) -> None:
+    def remove(self, origin: RecordOrigin, keys: Iterable[int], offsets: Container[int]) -> None:
+        """Forget the records of these keys that are at these offsets."""
+        self._discard(keys, lambda entry: entry[0] == origin and entry[1] in offsets)
+
+    def _discard(self, keys: Iterable[int], is_gone: Callable[[Entry], bool]) -> None:
         """Forget those records of these keys for which `is_gone` returns true."""
         for key in keys:
             by_key = self._polled if key in self._polled else self._in_doubt
@@ -91,7 +95,7 @@ class ParkedRecords:
 
     def close(self, assignment: int) -> None:
         """Forget the records of an assignment that has ended."""
-        self.discard([*self._polled, *self._in_doubt], lambda entry: entry[0].assignment == assignment)
+        self._discard([*self._polled, *self._in_doubt], lambda entry: entry[0].assignment == assignment)
 
     def poll(self, is_busy: Callable[[int], bool], now: float) -> tuple[list[Entry], list[Entry]]:
         """Remove the records that need no longer be parked, and return them as `(finished, free)`.

@@ -26,7 +26,6 @@ from dataclasses import dataclass
 
 from pyroaring import BitMap64
 
-from quorate.cluster.node.dispatch.holds.limiting import envelope_or_none
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.overflow import overflow_of
 from quorate.cluster.node.dispatch.index.partition import Partition
@@ -36,7 +35,13 @@ from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.parked import ParkedRecords, blocked_keys
 from quorate.cluster.node.dispatch.renamed_task import renamed
 from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, keys_or_zeros, revision_of
+from quorate.cluster.values.formats.envelope import (
+    decode_envelope,
+    decode_key,
+    envelope_or_none,
+    keys_or_zeros,
+    revision_of,
+)
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.legacy_topics import is_legacy
 from quorate.cluster.values.log.log_events import Fetched
@@ -78,12 +83,6 @@ class Sweep:
 
     `is_busy(key)` says whether the task is in progress on this node, or was passed to another node to run. A task that
     must run after another one waits in `ordering` instead of in its subqueue.
-
-    Attributes:
-        copies_in_flight: By assignment, the offsets whose `Copy` is in progress. The caller reports to `end_copies`.
-        copied_busy: Keys that were copied forward while they were busy. The caller does not dispatch their copies yet,
-            because those would pile up behind a long task and count toward its tenant's concurrency limit.
-        counters: Statistics. Their names call long-waiting tasks "parked".
     """
 
     def __init__(
@@ -94,6 +93,7 @@ class Sweep:
         ledger: Ledger,
         node: NodeState,
         is_busy: Callable[[int], bool],
+        counters: Counter[str],
     ) -> None:
         self._parked = parked
         self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
@@ -105,9 +105,9 @@ class Sweep:
         # By assignment, a past read position and its time, which show how long tasks have waited. For example,
         # (500, 12.0) means that any unfinished task below offset 500 has been waiting since time 12.0 or earlier.
         self._earlier_positions: dict[int, tuple[int, float]] = {}
-        self.copies_in_flight: dict[int, BitMap64] = {}
-        self.copied_busy: set[int] = set()
-        self.counters: Counter[str] = Counter()
+        self._copies_in_flight: dict[int, BitMap64] = {}  # by assignment, the offsets whose `Copy` is in progress
+        self._copied_busy: set[int] = set()  # the keys that were copied forward while they were busy
+        self._counters = counters  # their names call long-waiting tasks "parked"
 
     def plan(self, now: float, wall_ms: int) -> Iterator[int]:
         """Start a pass over each partition that needs one. This is a part of the `Review`."""
@@ -124,7 +124,7 @@ class Sweep:
             self._cancelled_at = now
         self._rules = rules
         partitions = self._index.partitions
-        self.copied_busy = set(filter(self._is_busy, self.copied_busy))
+        self._copied_busy = set(filter(self._is_busy, self._copied_busy))
         self._earlier_positions = {
             assignment: earlier for assignment, earlier in self._earlier_positions.items() if assignment in partitions
         }
@@ -136,7 +136,7 @@ class Sweep:
 
     def _start_pass(self, assignment: int, partition: Partition, now: float, wall_ms: int) -> None:
         """Start a pass if the partition has tasks to copy forward, or subqueues that need a sweep."""
-        offsets, being_copied = BitMap64(), self.copies_in_flight.get(assignment, BitMap64())
+        offsets, being_copied = BitMap64(), self._copies_in_flight.get(assignment, BitMap64())
         # While Kafka refuses one copy, copying the other tasks again would free nothing. They are still swept.
         copy_below = 0 if being_copied else self._copy_below(partition, now)
         if copy_below:
@@ -157,7 +157,7 @@ class Sweep:
             # New tasks wait behind those that stay in a purged subqueue. But copies must keep their order.
             urgent = BitMap64(() if copy_below else (at for one, taken in purged.items() for at in one.open - taken))
             self._passes[assignment] = _Pass(partition, offsets, copy_below, purged, urgent)
-            self.counters["parked_swept"] += 1
+            self._counters["parked_swept"] += 1
 
     def _take_purged(self, subqueue: Subqueue, offsets: BitMap64) -> BitMap64:
         """Take a purged backlog out of its subqueue unread, so that new tasks need not wait behind it.
@@ -184,7 +184,7 @@ class Sweep:
 
     def not_copying(self, assignment: int, offsets: BitMap64) -> BitMap64:
         """Return the offsets that may move to another subqueue, because no `Copy` refers to their present one."""
-        return offsets - self.copies_in_flight.get(assignment, BitMap64())
+        return offsets - self._copies_in_flight.get(assignment, BitMap64())
 
     def next_range(self) -> tuple[Partition, int, int] | None:
         """Return the partition and the range of offsets to read next, if any. Partitions are read round-robin."""
@@ -233,19 +233,42 @@ class Sweep:
     @property
     def has_room(self) -> bool:
         """Whether more copies may be started."""
-        return sum(map(len, self.copies_in_flight.values())) < COPIES_IN_FLIGHT_MAX
+        return sum(map(len, self._copies_in_flight.values())) < COPIES_IN_FLIGHT_MAX
 
     def copy(
         self, origin: RecordOrigin, offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]
     ) -> Copy:
         """Return the instruction that replaces these records with `values`, in the same partition if possible."""
-        self.copies_in_flight.setdefault(origin.assignment, BitMap64()).update(offsets)
+        self._copies_in_flight.setdefault(origin.assignment, BitMap64()).update(offsets)
         return Copy(origin, offsets, keys, values, None if is_legacy(origin.topic) else origin.partition)
 
-    def end_copies(self, assignment: int, offsets: Iterable[int]) -> None:
+    def needs_copy(self, copy: Copy, position: int) -> bool:
+        """Return whether to write this record of `copy`. It is given up once the original is finished or not owned."""
+        assignment, offset = copy.origin.assignment, copy.offsets[position]
+        partition = self._index.partitions.get(assignment)
+        if not (is_needed := partition is not None and offset in partition.open):
+            self._end_copies(assignment, [offset])
+        return is_needed
+
+    def copied(self, copy: Copy, positions: Sequence[int]) -> None:
+        """Forget the originals of copied records. `positions` says which records of `copy` Kafka has replicated."""
+        offsets = {copy.offsets[at] for at in positions}
+        self._end_copies(copy.origin.assignment, offsets)
+        self._index.remove(copy.origin, list(offsets))
+        self._ordering.remove(copy.origin, offsets)
+        self._parked.remove(copy.origin, keys_or_zeros([copy.keys[at] for at in positions]), offsets)
+
+    def busy_copies(self, keys: Sequence[int]) -> Iterable[int]:
+        """Return those of the keys that were copied forward, and whose originals are still in flight or on loan.
+
+        Their copies must be parked. They would pile up behind a long task, and count toward its tenant's limit.
+        """
+        return filter(self._is_busy, self._copied_busy.intersection(keys)) if self._copied_busy else ()
+
+    def _end_copies(self, assignment: int, offsets: Iterable[int]) -> None:
         """Note that the copies of these records are stored or no longer needed."""
-        if left := self.copies_in_flight.pop(assignment, BitMap64()) - BitMap64(offsets):
-            self.copies_in_flight[assignment] = left
+        if left := self._copies_in_flight.pop(assignment, BitMap64()) - BitMap64(offsets):
+            self._copies_in_flight[assignment] = left
 
     def _copy_below(self, partition: Partition, now: float) -> int:
         """Return the offset below which to copy tasks forward, or 0 if copying is not worthwhile yet.
@@ -340,7 +363,7 @@ class Sweep:
             records = select(group, positions)
             if action == _KEEP:
                 out.append(self._copy_forward(subqueue, records))
-                self.copied_busy.update(filter(self._is_busy, (keys[position] for position in positions)))
+                self._copied_busy.update(filter(self._is_busy, (keys[position] for position in positions)))
                 continue
             # The other actions work on the subqueue, so first return to it the tasks that wait in `ordering`.
             ordered_offsets = self._ordering.remove(subqueue.origin, records.offsets)
@@ -366,14 +389,14 @@ class Sweep:
         # Remember when the originals were stored, so that the tasks keep their age when the copies are read.
         partition = self._index.partitions[origin.assignment]
         partition.copied_ms |= dict.fromkeys(group.keys, subqueue.stored_ms(group.values[0]))
-        self.counters["copied_forward"] += len(values)
+        self._counters["copied_forward"] += len(values)
         return self.copy(origin, group.offsets, group.keys, values)
 
     def _discard(self, subqueue: Subqueue, group: RecordGroup, outcome: str) -> list[Discard]:
         """Take those of these tasks that are still waiting, and return the instruction that discards them."""
         taken_offsets = self._index.take_waiting(subqueue, group.offsets)
         _, offsets, raw_keys, values = among(group, taken_offsets)  # only the records at these offsets
-        self.counters["parked_cancelled"] += len(offsets)
+        self._counters["parked_cancelled"] += len(offsets)
         return [Discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)] if offsets else []
 
     def _park(self, subqueue: Subqueue, group: RecordGroup) -> None:
@@ -412,7 +435,7 @@ class Sweep:
             values.append(
                 header + renamed(decode_envelope(value), rename, self._node.rules, lane, may_have_run=has_run)
             )
-        self.counters["parked_renamed"] += len(values)
+        self._counters["parked_renamed"] += len(values)
         return [self.copy(subqueue.origin, group.offsets, group.keys, values)]
 
 

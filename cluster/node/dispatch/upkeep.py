@@ -47,24 +47,40 @@ class _Tally:
 
 
 class Upkeep:
-    """Decides which offsets to commit and when a handover is ready, and summarizes the index.
-
-    The caller adds an assignment to `leaving` to begin its handover.
-    """
+    """Decides which offsets to commit and when a handover is ready, and summarizes the index."""
 
     def __init__(
         self, index: Index, parked: ParkedRecords, ordering: Ordering, lender: Lender, ledger: Ledger, node: NodeState
     ) -> None:
         self._index, self._parked, self._lender, self._ledger, self._node = index, parked, lender, ledger, node
         self._ordering = ordering
-        self.leaving: set[int] = set()
+        self._leaving: set[int] = set()
         self._next_commit_s = 0.0
+
+    @property
+    def is_handing_over(self) -> bool:
+        return bool(self._leaving)
+
+    def begin_handover(self, assignment: int) -> bool:
+        """Start no more tasks of an assignment. Return False if it has already ended."""
+        if (partition := self._index.partitions.get(assignment)) is None:
+            return False
+        partition.is_leaving = True
+        self._leaving.add(assignment)
+        return True
+
+    def close(self, assignment: int) -> None:
+        """Forget an assignment that has ended, with all of its records."""
+        self._leaving.discard(assignment)
+        self._index.close(assignment)
+        self._parked.close(assignment)
+        self._ordering.close(assignment)
 
     def progress(self, now: float) -> list[Progress]:
         """Return the offset commits that are due, including the last one of each partition whose handover is ready."""
         partitions, found = self._index.partitions, []
-        for assignment in list(filter(self._may_hand_over, self.leaving)):
-            self.leaving.remove(assignment)
+        for assignment in list(filter(self._may_hand_over, self._leaving)):
+            self._leaving.remove(assignment)
             found.append(partitions[assignment].progress(now, is_last=True))
         if now >= self._next_commit_s:
             self._next_commit_s = now + COMMIT_EVERY_S

@@ -71,14 +71,13 @@ class Account:
         session: The session, or 0 before the node has one.
         wall_ms: The wall-clock time of the last `tick`.
         changed: The subjects in which this node has freed units. The caller clears it.
-        reused: The takes that were granted from spare units. The caller clears it.
     """
 
     def __init__(self, table: PermitsTable) -> None:
         self.table, self.clock, self.session = table, table.clock, 0
         self.wall_ms = 0
         self.changed: set[str] = set()
-        self.reused: list[Take] = []
+        self._reused: list[Take] = []
         self._now = 0.0
         self._numbers = count(1)
         self._last_position = 0
@@ -176,7 +175,7 @@ class Account:
 
     def reuse(self, take: Take) -> None:
         """Grant a take whose units are all `reusable`."""
-        self.reused.append(take)
+        self._reused.append(take)
         for need in take.needs:
             units = sum(map(need.units, take.costs))
             self._held[need.subject] += units
@@ -184,6 +183,12 @@ class Account:
             if need.subject not in self._spare:
                 del self._spare_since_s[need.subject]
             self.set_place(need.subject, take.waiter, 0)
+
+    def take_reused(self) -> list[Take]:
+        """Return the takes that `reuse` has granted since the last call."""
+        reused = self._reused
+        self._reused = []
+        return reused
 
     def release(self, subject: str, units: int) -> None:
         """Free held units."""

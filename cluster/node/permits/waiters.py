@@ -19,7 +19,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from heapq import heapify, heappop, heappush
-from itertools import count
+from itertools import count, islice
 from typing import NamedTuple
 
 from quorate.cluster.node.permits.account import Account
@@ -34,6 +34,7 @@ from quorate.executor.internal_api import TENANT
 PATIENCE_S, PATIENCE_MAX_S = 0.25, 2 * 86_400.0
 SLOT_PATIENCE_MAX_S = 60.0  # another node may have a free slot, so one that has none must not hold up the line for long
 FULL_TABLE_POLL_S = 1.0
+SERVED_MAX = 256  # waiters of one handler, per round
 
 
 class ReservedTask(NamedTuple):
@@ -81,13 +82,12 @@ class Waiters:
 
     Attributes:
         blocking: By handler, the waiter that holds back all of its tasks.
-        ready: By handler, the ready waiters, as an ordered set. The caller may remove entries.
     """
 
     def __init__(self, account: Account, on_end: Callable[[Waiter], None]) -> None:
         self._account, self._on_end = account, on_end
         self.blocking: dict[str, Waiter] = {}
-        self.ready: dict[str, dict[Waiter, None]] = {}
+        self._ready: dict[str, dict[Waiter, None]] = {}  # by handler, an ordered set
         self._waiters: dict[tuple[str, str], Waiter] = {}
         self._by_subject: dict[str, dict[Waiter, None]] = {}
         self._timers: list[tuple[float, int, Waiter]] = []  # a heap, in which some entries are outdated
@@ -127,6 +127,26 @@ class Waiters:
         if need.limit.scope != TENANT:
             self.blocking[queue.handler] = waiter
         self._examine(waiter, now, now_ms)
+
+    def serve(self, start: Callable[[Waiter], bool | None], has_tasks: Callable[[QueueId], bool]) -> None:
+        """Call `start` with each ready waiter. It returns whether it took a task, or None if no slot is free."""
+        for handler, ready in list(self._ready.items()):
+            first = [self.blocking[handler]] if self.blocking.get(handler) in ready else []
+            for waiter in dict.fromkeys((*first, *islice(ready, SERVED_MAX))):
+                if self.blocking.get(handler, waiter) is not waiter or (was_taken := start(waiter)) is None:
+                    break
+                if waiter in ready:
+                    del ready[waiter]
+                    if not was_taken:  # its task is being read from Kafka, or has gone
+                        ready[waiter] = None
+                        if not has_tasks(waiter.queue):
+                            self.end(waiter)
+            if not self._ready.get(handler, True):
+                del self._ready[handler]
+
+    def serve_again(self, waiter: Waiter) -> None:
+        """Let the next round serve a ready waiter whose task has not arrived."""
+        self._ready.setdefault(waiter.queue.handler, {})[waiter] = None
 
     def served(self, waiter: Waiter, needs: Iterable[Need]) -> None:
         """End a waiter whose task was requested or has reused units. That removed its places in the lines of `needs`."""
@@ -185,7 +205,7 @@ class Waiters:
                 self.end(waiter)
                 return
             waiter.patient_until_s = now + min(waiter.patience_s, SLOT_PATIENCE_MAX_S)
-            self.ready.setdefault(waiter.queue.handler, {})[waiter] = None
+            self._ready.setdefault(waiter.queue.handler, {})[waiter] = None
         if (due_s := min(ready_s, waiter.patient_until_s)) < waiter.due_s:
             waiter.due_s = due_s
             heappush(self._timers, (due_s, next(self._tie_breakers), waiter))
@@ -210,7 +230,7 @@ class Waiters:
         handler = waiter.queue.handler
         if self.blocking.get(handler) is waiter:
             del self.blocking[handler]
-        for lists, name in ((self.ready, handler), (self._by_subject, waiter.need.subject)):
+        for lists, name in ((self._ready, handler), (self._by_subject, waiter.need.subject)):
             if (listed := lists.get(name)) is not None:
                 listed.pop(waiter, None)
                 if not listed:

@@ -272,6 +272,14 @@ def decode_envelope(value: bytes | None) -> Envelope:
     )
 
 
+def envelope_or_none(value: bytes | None) -> Envelope | None:
+    """Decode a task, or return None if the record is damaged or has an unknown version."""
+    try:
+        return decode_envelope(value)
+    except RecordError:
+        return None
+
+
 def revision_of(value: bytes) -> int:
     """Return the revision of an encoded task, or 0 if it has none or is invalid. Most tasks are not decoded."""
     if value.startswith(HEAD) or _REVISION_NAME not in value:

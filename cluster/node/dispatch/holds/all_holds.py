@@ -1,68 +1,77 @@
-"""Lists a node's holds, and asks them in turn."""
+"""Lists a node's holds, and combines their answers."""
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
+from quorate.cluster.node.dispatch.holds.closing_bursts import ClosingBursts
 from quorate.cluster.node.dispatch.holds.filling import Filling
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
 from quorate.cluster.node.dispatch.holds.parents import Parents
 from quorate.cluster.node.dispatch.holds.pauses import Pauses
-from quorate.cluster.node.dispatch.holds.tally import Tally, local_reason
 from quorate.cluster.node.dispatch.holds.this_node import Availability, InFlight
-from quorate.cluster.node.dispatch.holds.turns import EARLIER_TASKS, Turns
 from quorate.cluster.node.dispatch.holds.workers import Workers
-from quorate.cluster.node.dispatch.index.index import Index
-from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
-from quorate.cluster.node.dispatch.loans.borrower import Borrower
-from quorate.cluster.node.dispatch.ordering import Ordering
-from quorate.cluster.values.log.queues import IndexSummary, QueueId
-from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
-
-DEPENDENCIES = Reason(Cause.AFTER, "waiting for the tasks that they were submitted to run after")
+from quorate.cluster.node.dispatch.instructions import NodeState, Slots
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.reasons import Reach, Reason
 
 
 class Holds:
-    """All holds of a node.
+    """All holds of a node. The caller passes in those to which it also reports events."""
 
-    Attributes:
-        gates: The holds that a task must pass at every step toward its start. The others decide when it is taken.
-        shared: The holds that may apply on every node, and so also keep a queue from being offered.
-    """
-
-    def __init__(self, index: Index, borrower: Borrower, ordering: Ordering, ledger: Ledger, node: NodeState) -> None:
-        self._index, self._borrower, self._node = index, borrower, node
-        self.filling, self.limiting = Filling(index, borrower, node), Limiting(index, borrower, ledger, node)
-        self.pauses = Pauses(index, node, self.limiting.has_tasks)
-        self.turns = Turns(ordering, self.limiting.account, self.limiting.needs)
-        self.in_flight, self.workers = InFlight(node), Workers(node)
-        self.gates: tuple[Hold, ...] = self.pauses, Availability(node)
-        self.shared = *self.gates, self.filling, self.limiting
-        local = self.turns, Parents(index, self.limiting, node), self.in_flight, self.workers
-        self._all = *self.shared, *local
-        self.tally = Tally(index, self.shared, local)
+    def __init__(
+        self,
+        available: AvailableTasks,
+        filling: Filling,
+        limiting: Limiting,
+        closing_bursts: ClosingBursts,
+        in_flight: InFlight,
+        node: NodeState,
+    ) -> None:
+        self._pauses = Pauses(available, node)
+        self._workers = Workers(node)
+        self._limiting = limiting
+        self._filling = filling
+        # A task must pass these at every step toward its start. The others only decide when it is taken.
+        self._at_every_step: tuple[Hold, ...] = (self._pauses, Availability(node))
+        # These may apply on every node, and so also keep a queue from being offered.
+        self._shared = (*self._at_every_step, filling, limiting)
+        parents = Parents(available, limiting.free_units, node)
+        self._all = (*self._shared, closing_bursts, parents, in_flight, self._workers)
 
     def may_run(self, queue: QueueId) -> bool:
-        return not any(gate.reason(queue) for gate in self.gates)
+        """Return whether a task that was taken, borrowed or granted its permit may go on to start."""
+        return not any(hold.reason(queue) for hold in self._at_every_step)
 
     def may_dispatch(self, queue: QueueId) -> bool:
+        """Return whether the dispatcher may choose this queue."""
         for hold in self._all:  # noqa: SIM110 faster than any(), and called for every choice
             if hold.blocks(queue):
                 return False
         return True
 
+    def may_skip_the_index(self, queue: QueueId) -> bool:
+        """Return whether a due task from a delay tier may start directly. Only the index can hold a task back."""
+        return self.may_run(queue) and not (self._limiting.applies_to(queue) or self._filling.applies_to(queue))
+
     def allow(self, queue: QueueId, count: int, now: float, wall_ms: int) -> int:
+        """Return how many of `count` tasks may be taken from the chosen queue. Report the result to `took`."""
         for hold in self._all:
             count = count and hold.allow(queue, count, now, wall_ms)
         return count
 
-    def explain(self, queue: QueueId, wall_ms: int) -> list[Reason]:
-        """Return why this node would not start a task of the queue now. The task may be in any node's partition."""
-        found = [reason for hold in self._all if (reason := hold.explain(queue, wall_ms)) is not None]
-        local = [reason for reason in found if not reason.is_everywhere]
-        return [reason for reason in found if reason.is_everywhere] + ([local_reason(local)] if local else [])
+    def took(self, queue: QueueId, count: int) -> None:
+        self._filling.took(queue, count)
+
+    def withholds(self, queue: QueueId, now: float, wall_ms: int) -> Reason | None:
+        """Return why the queue must not be offered to other nodes, if so."""
+        return next(filter(None, (hold.withholds(queue, now, wall_ms) for hold in self._shared)), None)
+
+    def follow(self, slots: Slots | None) -> None:
+        """Take the executor's reasons from the slots that a round is filling or, with None, from its current ones."""
+        self._workers.follow(slots)
 
     def poll_times(self) -> list[float | None]:
         return [hold.next_poll_s for hold in self._all]
@@ -75,28 +84,38 @@ class Holds:
         for hold in self._all:
             yield from hold.review(wall_ms)
 
-    def reasons(self, summary: IndexSummary) -> Generator[int, None, Sequence[Waiting]]:
-        """Collect the reasons for the node's status. This is a part of the `Review`."""
-        # Besides the index, the node's own reasons apply to the tasks on offer and those queued in its executor.
-        dispatched = (QueueId(each.handler, each.kind) for each in summary.counts if each.dispatched)
-        others = [*dispatched, *map(QueueId, self.in_flight.tasks), *self._borrower.offered_queues()]
-        return (yield from self.tally.count(self._outside_their_queues(summary), others))
+    def explain(self, queue: QueueId, wall_ms: int) -> list[Reason]:
+        """Return why this node would not start a task of the queue now. The task may be in any node's partition."""
+        found = [reason for hold in self._all if (reason := hold.explain(queue, wall_ms)) is not None]
+        local = _most_important_local(found)
+        return [reason for reason in found if reason.is_everywhere] + ([local] if local else [])
 
-    def _outside_their_queues(self, summary: IndexSummary) -> Iterator[Waiting]:
-        for each in summary.counts:
-            if each.ordered:
-                reason = self.pauses.reason(QueueId(each.handler, each.kind)) or EARLIER_TASKS
-                yield Waiting(each.handler, reason, each.ordered)
-        for subqueue in list(self._index.gated):
-            if tasks := subqueue.blocked:
-                queue = subqueue.origin.queue
-                yield Waiting(queue.handler, self.pauses.reason(QueueId(*queue[:2])) or DEPENDENCIES, tasks)
-        yield from self._node.waiting_in_flight()
-        awaiting_workers = Counter(self._node.checked_queues())
-        awaiting_workers.update({QueueId(*name): tasks for name, tasks in self._node.capacity().isolated().items()})
-        for queue, tasks in awaiting_workers.items():
-            if (awaited := self.workers.reason(queue)) is not None:
-                yield Waiting(queue.handler, awaited, tasks)
-        for queue, tasks in Counter(record.origin.queue for record in self.limiting.claimed).items():
-            if (awaited := self.limiting.reason(queue) or self.workers.reason(queue)) is not None:
-                yield Waiting(queue.handler, awaited, tasks)
+    def shared_reason(self, queue: QueueId) -> Reason | None:
+        """Return why no node may start the queue's tasks, if so."""
+        return next((reason for reason in _reasons(self._shared, queue) if reason.is_everywhere), None)
+
+    def local_reason(self, queue: QueueId) -> Reason | None:
+        """Return why this node does not start the queue's tasks, although another node might."""
+        return _most_important_local(_reasons(self._all, queue))
+
+    def pause_reason(self, queue: QueueId) -> Reason | None:
+        return self._pauses.reason(queue)
+
+    def worker_reason(self, queue: QueueId) -> Reason | None:
+        """Return why a task in flight that needs only a worker does not start."""
+        return self._workers.reason(queue)
+
+    def permit_reason(self, queue: QueueId) -> Reason | None:
+        """Return why a task in flight that needs a permit and a worker does not start."""
+        return self._limiting.reason(queue) or self._workers.reason(queue)
+
+
+def _reasons(holds: Sequence[Hold], queue: QueueId) -> Iterator[Reason]:
+    return (reason for hold in holds if (reason := hold.reason(queue)) is not None)
+
+
+def _most_important_local(reasons: Iterable[Reason]) -> Reason | None:
+    """Choose among the reasons that apply only here. If the node cannot run the tasks at all, that comes first."""
+    local = [reason for reason in reasons if not reason.is_everywhere]
+    absent = next((reason for reason in local if reason.cause.reach is Reach.ABSENT), None)
+    return absent or min(local, key=lambda reason: reason.cause.value, default=None)

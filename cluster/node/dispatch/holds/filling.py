@@ -15,11 +15,9 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
+from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.index.index import Index
-from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.instructions import NodeState
-from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.retries.retry_record import failures_of, setbacks_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
@@ -45,8 +43,9 @@ class _Batch:
 class Filling(Hold):
     """The batches that are filling. A queue is woken when it gains tasks or its batch may start."""
 
-    def __init__(self, index: Index, borrower: Borrower, node: NodeState) -> None:
-        self._index, self._borrower, self._node = index, borrower, node
+    def __init__(self, available: AvailableTasks, node: NodeState) -> None:
+        self._available = available
+        self._node = node
         self._batches: dict[HandlerKind, _Batch] = {}
         self._released: dict[HandlerKind, tuple[int, set[QueueId]]] = {}  # how many tasks may start, and their queues
         self._deadlines: list[tuple[float, HandlerKind]] = []  # a heap, in which some entries are outdated
@@ -91,7 +90,7 @@ class Filling(Hold):
             else:
                 return 0
             # This queue is being served. If its tasks cannot start after all, waking it would cause a busy loop.
-            self._index.woken.pop(queue, None)
+            self._available.cancel_wake(queue)
         allowed, queues = self._released[name]
         queues.add(queue)
         return min(wanted, allowed)
@@ -101,7 +100,7 @@ class Filling(Hold):
         name = queue.handler, queue.kind
         if name in self._released:
             allowed, queues = self._released.pop(name)
-            if not (taken and self._has_tasks(queue)):
+            if not (taken and self._available.has_tasks(queue)):
                 queues.discard(queue)
             if allowed > taken and queues:
                 self._released[name] = allowed - taken, queues
@@ -124,26 +123,21 @@ class Filling(Hold):
         self._released = {
             name: (allowed, queues)
             for name, (allowed, queues) in self._released.items()
-            if any(map(self._has_tasks, queues))
+            if any(map(self._available.has_tasks, queues))
         }
         yield len(self._released)
 
-    def _has_tasks(self, queue: QueueId) -> bool:
-        return bool(self._index.waiting_in(queue) or self._borrower.offered_in(queue))
-
     def _count(self, queue: QueueId, batch: _Batch, hold_s: float, now: float, wall_ms: int) -> None:
         """Update the queue's part of the batch, and bring the deadline forward if its tasks require that."""
-        subqueues = [each for each in self._index.subqueues_of(queue) if each.waiting]
-        tasks = sum(each.waiting for each in subqueues) + self._borrower.offered_in(queue)
-        size_bytes = sum(each.waiting * each.record_bytes for each in subqueues)
+        tasks, size_bytes, since_ms, first_bodies = self._available.contents(queue)
         tasks_before, bytes_before = batch.queues.pop(queue, (0, 0.0))
         batch.tasks += tasks - tasks_before
         batch.size_bytes += size_bytes - bytes_before
         if not tasks:
             return
         batch.queues[queue] = tasks, size_bytes
-        waited_s = max((wall_ms - each.since_ms for each in subqueues), default=0) / 1000
-        due_s = now if any(map(_is_from_failed_call, subqueues)) else now + hold_s - max(0.0, waited_s)
+        waited_s = 0.0 if since_ms is None else (wall_ms - since_ms) / 1000
+        due_s = now if any(map(_is_from_failed_call, first_bodies)) else now + hold_s - max(0.0, waited_s)
         if due_s < batch.due_s - GATHER_GAP_S / 10:  # the two clocks are read at slightly different times
             batch.due_s = due_s
             heappush(self._deadlines, (due_s, (queue.handler, queue.kind)))
@@ -151,12 +145,12 @@ class Filling(Hold):
     def _release(self, name: HandlerKind, tasks: int) -> None:
         queues = self._batches.pop(name).queues
         self._released[name] = tasks, set(queues)
-        self._index.woken |= dict.fromkeys(queues)
+        self._available.wake(queues)
 
 
-def _is_from_failed_call(subqueue: Subqueue) -> bool:
-    """Return whether the first task comes from a failed call. Such a task has already waited for its batch to fill."""
+def _is_from_failed_call(body: bytes | None) -> bool:
+    """Return whether a task comes from a failed call. Such a task has already waited for its batch to fill."""
     with suppress(RecordError):
-        envelope = decode_envelope(subqueue.first_body())
+        envelope = decode_envelope(body)
         return setbacks_of(envelope.options) > 0 or REPEATED in failures_of(envelope)
     return False

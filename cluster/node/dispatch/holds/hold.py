@@ -15,7 +15,7 @@ class Hold(ABC):
     A hold that applies to all tenants alike needs only `reason`. The dispatcher then asks again in every round.
 
     A hold whose decision costs more, or differs between tenants, makes it in `allow` and remembers it for `reason`. The
-    dispatcher and the lender forget such a queue, so the hold must add it to `Index.woken` when it may start again.
+    dispatcher and the lender forget such a queue, so the hold must wake it when it may start again.
     """
 
     @abstractmethod

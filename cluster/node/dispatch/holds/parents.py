@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections import Counter
 
+from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.holds.limiting import Limiting
-from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.holds.limiting import FreeUnits
 from quorate.cluster.node.dispatch.instructions import NodeState
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason
@@ -21,8 +21,10 @@ PARENTS_MAX = 128  # a pool lends out 64 slots, and has at most 64 processes for
 class Parents(Hold):
     """Holds back a tenant's tasks of the handlers whose tasks are waiting. Those of its other handlers may start."""
 
-    def __init__(self, index: Index, limiting: Limiting, node: NodeState) -> None:
-        self._index, self._limiting, self._node = index, limiting, node
+    def __init__(self, available: AvailableTasks, free_units: FreeUnits, node: NodeState) -> None:
+        self._available = available
+        self._free_units = free_units
+        self._node = node
         self._full: dict[tuple[str, str], int] = {}  # by handler and tenant, the tenant's number of waiting parents
         self._held: dict[QueueId, None] = {}
 
@@ -39,15 +41,15 @@ class Parents(Hold):
         if (queue.handler, queue.tenant) not in self._full:
             return wanted
         self._held[queue] = None
-        self._index.note_served(queue)
+        self._available.held_back(queue)
         return 0
 
     def explain(self, queue: QueueId, wall_ms: int) -> Reason | None:
         """Also report the waiting parents that hold a concurrency limit which the queue's tasks need."""
         parents = self._node.waiting_parents()
-        for need in self._limiting.needs(queue) if parents else ():
+        for need, free in self._free_units(queue, wall_ms) if parents else ():
             holders = [key for key in parents if self._node.permits.holds(key, need)]
-            if holders and not need.limit.per and self._limiting.account.free(need, wall_ms) < 1:
+            if holders and not need.limit.per and free < 1:
                 more = f" and {len(holders) - 1} more" if len(holders) > 1 else ""
                 text = (
                     f"{need.name} is held by task {min(holders)}{more} on node {self._node.name} during a wait for other "
@@ -67,4 +69,4 @@ class Parents(Hold):
         }
         for queue in [queue for queue in self._held if (queue.handler, queue.tenant) not in self._full]:
             del self._held[queue]
-            self._index.woken[queue] = None
+            self._available.wake([queue])

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 
+from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
-from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import NodeState
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason
@@ -15,10 +15,9 @@ TENANT_PAUSED = Reason(Cause.TENANT_PAUSED, "the tenants of these tasks are paus
 
 
 class Pauses(Hold):
-    """`has_tasks` says whether a queue has tasks here or on offer."""
-
-    def __init__(self, index: Index, node: NodeState, has_tasks: Callable[[QueueId], bool]) -> None:
-        self._index, self._node, self._has_tasks = index, node, has_tasks
+    def __init__(self, available: AvailableTasks, node: NodeState) -> None:
+        self._available = available
+        self._node = node
         self._of_tenants: dict[QueueId, None] = {}  # the queues to wake when their tenants are resumed
 
     def __len__(self) -> int:
@@ -40,11 +39,13 @@ class Pauses(Hold):
     def withholds(self, queue: QueueId, now: float, wall_ms: int) -> Reason | None:
         if (reason := self.reason(queue)) is TENANT_PAUSED:
             self._of_tenants[queue] = None
-            self._index.note_served(queue)
+            self._available.held_back(queue)
         return reason
 
     def review(self, wall_ms: int) -> Iterator[int]:
         paused = self._node.rules.paused_tenants
-        self._index.woken |= {queue: None for queue in self._of_tenants if queue.tenant not in paused}
-        self._of_tenants = {each: None for each in self._of_tenants if each.tenant in paused and self._has_tasks(each)}
+        self._available.wake(queue for queue in self._of_tenants if queue.tenant not in paused)
+        self._of_tenants = {
+            each: None for each in self._of_tenants if each.tenant in paused and self._available.has_tasks(each)
+        }
         yield len(self._of_tenants)

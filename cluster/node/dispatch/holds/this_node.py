@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections import Counter
+from collections.abc import Iterable
 
 from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.dispatch.holds.hold import Hold
@@ -36,20 +37,17 @@ class InFlight(Hold):
     """Bounds the number and size of each handler's tasks in flight.
 
     A task is in flight from its delivery, or the request to borrow it, until it is completed or given back.
-
-    Attributes:
-        tasks: The number of tasks in flight, by handler.
     """
 
     def __init__(self, node: NodeState) -> None:
         self._node = node
-        self.tasks: Counter[str] = Counter()
+        self._tasks: Counter[str] = Counter()  # by handler
         self._bytes_max = sys.maxsize  # for the bodies of all tasks in flight
         self._bytes_left = sys.maxsize  # how many more bytes of bodies the current round may deliver
         self._bytes_taken: dict[str, int] = {}  # how many it has delivered, by handler
 
     def reason(self, queue: QueueId) -> Reason | None:
-        if self.tasks[queue.handler] >= HANDLER_IN_FLIGHT_MAX:
+        if self._tasks[queue.handler] >= HANDLER_IN_FLIGHT_MAX:
             text = f"node {self._node.name} has the maximum of {HANDLER_IN_FLIGHT_MAX:,} of these tasks in flight"
         elif self.bytes_allowed(queue.handler) <= 0:
             text = f"the arguments of the tasks in flight on node {self._node.name} fill the memory reserved for them"
@@ -57,9 +55,21 @@ class InFlight(Hold):
             return None
         return Reason(Cause.BUSY, text)
 
-    def count(self, queue: QueueId, change: int) -> None:
+    @property
+    def has_room(self) -> bool:
+        """Whether more tasks that need no worker slot may be put in flight."""
+        return self._tasks.total() < HANDLER_IN_FLIGHT_MAX
+
+    def handlers(self) -> Iterable[str]:
+        """Return the handlers that have tasks in flight."""
+        return self._tasks.keys()
+
+    def tasks_of(self, handler: str) -> int:
+        return self._tasks[handler]
+
+    def add(self, queue: QueueId, change: int) -> None:
         """Adjust the number of tasks in flight for the queue's handler."""
-        add_count(self.tasks, queue.handler, change)
+        add_count(self._tasks, queue.handler, change)
 
     def begin_round(self, bytes_free: int) -> None:
         self._bytes_left, self._bytes_taken = bytes_free, {}

@@ -20,15 +20,15 @@ ERROR_CHARACTERS_MAX = 300
 
 
 class Workers(Hold):
-    """The executor's slots, limits, memory and workers.
-
-    Attributes:
-        slots: The capacity that the dispatcher left in this turn, or None if it had nothing to choose from.
-    """
+    """The executor's slots, limits, memory and workers."""
 
     def __init__(self, node: NodeState) -> None:
         self._node = node
-        self.slots: Slots | None = None
+        self._slots: Slots | None = None
+
+    def follow(self, slots: Slots | None) -> None:
+        """Take the reasons from the slots that a round is filling or, with None, from the executor's current ones."""
+        self._slots = slots
 
     def blocks(self, queue: QueueId) -> bool:
         return False
@@ -37,7 +37,7 @@ class Workers(Hold):
         return None
 
     def reason(self, queue: QueueId) -> Reason | None:
-        obstacle = (self.slots or self._node.capacity()).obstacle(queue.handler, queue.kind)
+        obstacle = (self._slots or self._node.capacity()).obstacle(queue.handler, queue.kind)
         if obstacle is None or (reason := self._describe(queue.handler, obstacle)) is None:
             return None
         return (

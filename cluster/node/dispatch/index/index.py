@@ -18,7 +18,7 @@ Partitions are identified by their assignment number.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 
 from pyroaring import BitMap64
@@ -61,7 +61,6 @@ class Index:
         gated: The subqueues of dependents.
         unread: Those of them that have records to read and judge.
         waiting: The number of waiting tasks by handler and kind.
-        woken: Queues that have gained tasks or bodies. The caller clears this.
         to_prefetch: Subqueues that may need bodies.
         cache_bytes: The size limit of the body cache.
         cached_bytes: The current size of the cache, which is the sum of the subqueues' `cached_bytes`. Every method
@@ -72,7 +71,7 @@ class Index:
         self.partitions: dict[int, Partition] = {}
         self.queues: dict[tuple[str, str], dict[QueueId, dict[int, Subqueue]]] = {}
         self.waiting: Counter[tuple[str, str]] = Counter()
-        self.woken: dict[QueueId, None] = {}
+        self._woken: dict[QueueId, None] = {}  # an ordered set of the queues that may have become able to start
         self.overflows: dict[Subqueue, None] = {}
         self.gated: dict[Subqueue, None] = {}
         self.unread: dict[Subqueue, None] = {}
@@ -81,6 +80,28 @@ class Index:
         self.cached_bytes = 0
         self._to_claim: dict[int, BitMap64] = {}  # by assignment: offsets that another node may have started
         self._no_eviction_until = float("-inf")
+
+    @property
+    def has_woken(self) -> bool:
+        return bool(self._woken)
+
+    def wake(self, queues: Iterable[QueueId]) -> None:
+        """Have the dispatcher and the lender try these queues again. Gaining tasks or bodies wakes a queue too."""
+        self._woken |= dict.fromkeys(queues)
+
+    def cancel_wake(self, queue: QueueId) -> None:
+        self._woken.pop(queue, None)
+
+    def take_woken(self) -> Collection[QueueId]:
+        """Return the queues that were woken since the last call."""
+        woken = self._woken
+        self._woken = {}
+        return woken
+
+    def owns(self, assignment: int) -> bool:
+        """Return whether the tasks of an assignment may start, because it has not ended and is not being handed over."""
+        partition = self.partitions.get(assignment)
+        return partition is not None and not partition.is_leaving
 
     def subqueues(self) -> Iterator[Subqueue]:
         return (subqueue for partition in self.partitions.values() for subqueue in partition.subqueues.values())
@@ -245,7 +266,7 @@ class Index:
         self.cached_bytes += subqueue.cached_bytes - bytes_before
         self._adjust_waiting(subqueue, -len(found))
         # Bodies leave the cache in chunks, so tasks that are still waiting may need theirs read again.
-        self.woken[subqueue.origin.queue] = None
+        self._woken[subqueue.origin.queue] = None
         if subqueue.gate is not None:
             found |= subqueue.gate.blocked & wanted
             self._unblock(subqueue, wanted)
@@ -408,7 +429,7 @@ class Index:
             subqueue.fill(group, subqueue.stored_ms(group.values[0]))
             subqueue.used_s = now
             self.cached_bytes += subqueue.cached_bytes - bytes_before
-            self.woken[group.queue] = None
+            self._woken[group.queue] = None
 
     def _subqueue(self, partition: Partition, queue: QueueId, now: float) -> Subqueue:
         """Return the queue's subqueue in a partition, creating it if necessary."""
@@ -449,13 +470,13 @@ class Index:
         self.to_prefetch.discard(subqueue)
 
     def _adjust_waiting(self, subqueue: Subqueue, change: int) -> None:
-        """Adjust `waiting` by `change` tasks, and add the queue to `woken` if it has gained some."""
+        """Adjust `waiting` by `change` tasks, and wake the queue if it has gained some."""
         queue = subqueue.origin.queue
         handler_kind = queue.handler, queue.kind
         if waiting := self.waiting.pop(handler_kind, 0) + change:
             self.waiting[handler_kind] = waiting
         if change > 0:
-            self.woken[queue] = None
+            self._woken[queue] = None
 
 
 def _wants_range(subqueue: Subqueue, first: int) -> bool:

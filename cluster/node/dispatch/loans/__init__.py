@@ -1,1 +1,5 @@
-"""Loans, by which an owner passes waiting tasks to nodes with free workers. Start with `lender.py`."""
+"""Loans, by which an owner passes waiting tasks to nodes with free workers.
+
+`lender.py` and `borrower.py` are the two sides of the protocol, and keep its state. `lending.py` and `borrowing.py`
+connect them to the rest of dispatching.
+"""

@@ -59,15 +59,11 @@ class Borrower:
     """The other nodes' offers, and this node's unanswered requests and loans in progress.
 
     Requests are numbered from `first_number`, which must differ between processes.
-
-    Attributes:
-        asks: The unanswered requests by number, each as `(peer, request, deadline)`.
-        woken: An ordered set of the queues with new offers, which the caller may now `ask` for. The caller clears it.
     """
 
     def __init__(self, first_number: int) -> None:
-        self.asks: dict[int, tuple[str, Ask, float]] = {}
-        self.woken: dict[QueueId, None] = {}
+        self._asks: dict[int, tuple[str, Ask, float]] = {}  # the unanswered ones, with peer and deadline
+        self._woken: dict[QueueId, None] = {}  # an ordered set of the queues with new offers
         self._offers: dict[str, dict[QueueId, int]] = {}  # task counts by peer and queue
         self._offered_at_s: dict[str, float] = {}
         self._kept: dict[QueueId, str] = {}  # the owner of each queue that can be asked for without an offer
@@ -75,6 +71,20 @@ class Borrower:
         self._unreported: dict[int, None] = {}  # the numbers of the loans with offsets settled since the last report
         self._numbers = count(first_number)
         self._next_status_s = 0.0
+
+    @property
+    def has_woken(self) -> bool:
+        return bool(self._woken)
+
+    def take_woken(self) -> Collection[QueueId]:
+        """Return the queues that have new offers since the last call."""
+        woken = self._woken
+        self._woken = {}
+        return woken
+
+    def open_asks(self) -> list[Ask]:
+        """Return the requests that have no answer yet."""
+        return [ask for _, ask, _ in self._asks.values()]
 
     def offered_in(self, queue: QueueId) -> int:
         return sum([offers.get(queue, 0) for offers in self._offers.values()]) or int(queue in self._kept)
@@ -96,9 +106,6 @@ class Borrower:
     def forget(self, queue: QueueId) -> None:
         self._kept.pop(queue, None)
 
-    def has_asked_for(self, queue: QueueId) -> bool:
-        return any(ask.queue == queue for _, ask, _ in self.asks.values())
-
     def offered(self) -> Counter[tuple[str, str]]:
         """Return the number of tasks on offer by handler and kind."""
         found: Counter[tuple[str, str]] = Counter()
@@ -113,14 +120,14 @@ class Borrower:
 
     def receive_offers(self, peer: str, offers: Offers, now: float) -> None:
         self._offers[peer], self._offered_at_s[peer] = dict(offers.queues), now
-        self.woken |= dict.fromkeys(self._offers[peer])
+        self._woken |= dict.fromkeys(self._offers[peer])
 
     def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
         """Request up to `tasks` tasks from the node that offers the most of this queue, or for which it is kept.
 
         Return the number requested and the message to send, or None if no node can be asked.
         """
-        pending = Counter(peer for peer, _, _ in self.asks.values())
+        pending = Counter(peer for peer, _, _ in self._asks.values())
         choices = [(offers.get(queue, 0), peer) for peer, offers in self._offers.items()]
         if (owner := self._kept.get(queue)) is not None:
             choices = [(max(1, self._offers.get(owner, {}).get(queue, 0)), owner)]
@@ -130,7 +137,7 @@ class Borrower:
         ask = Ask(next(self._numbers), queue, min(tasks, offered))
         if self._offers.get(peer, {}).get(queue):
             self._offers[peer][queue] -= ask.tasks
-        self.asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
+        self._asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
         return ask.tasks, Send(peer, encode_message(ask))
 
     def accept(self, peer: str, loan: Loan) -> tuple[Ask | None, RecordOrigin]:
@@ -139,15 +146,15 @@ class Borrower:
         Return the request, or None if the answer came too late, and the `RecordOrigin` that identifies the lent records.
         A late loan is recorded too, so that the caller can return its records.
         """
-        asked_peer, ask, _ = self.asks.get(loan.number, (None, None, None))
+        asked_peer, ask, _ = self._asks.get(loan.number, (None, None, None))
         if asked_peer == peer:
-            del self.asks[loan.number]
+            del self._asks[loan.number]
         else:
             ask = None
         if ask is not None and peer in self._offers:
             if ask.queue in self._offers[peer]:
                 self._offers[peer][ask.queue] = loan.remaining
-            self.woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
+            self._woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
         if loan.offsets:
             self._loans[loan.number] = _OpenLoan(peer, len(loan.offsets))
         queue = QueueId("") if ask is None else ask.queue
@@ -162,7 +169,7 @@ class Borrower:
 
     def expire(self, now: float) -> list[Ask]:
         """Forget the offers of silent nodes, and return the requests that were not answered in time."""
-        late = [self.asks.pop(number) for number, (_, _, until_s) in list(self.asks.items()) if now >= until_s]
+        late = [self._asks.pop(number) for number, (_, _, until_s) in list(self._asks.items()) if now >= until_s]
         silent = [peer for peer, offered_at_s in self._offered_at_s.items() if now - offered_at_s > SILENCE_S]
         for peer in (*silent, *(peer for peer, _, _ in late)):
             self._offers.pop(peer, None)

@@ -14,10 +14,9 @@ executed.
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Collection, Hashable, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Send
 from quorate.cluster.node.dispatch.loans.loan_messages import (
@@ -32,7 +31,7 @@ from quorate.cluster.node.dispatch.loans.loan_messages import (
 )
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
-from quorate.cluster.values.log.reasons import Reach
+from quorate.cluster.values.log.reasons import Reach, Reason
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 OFFER_INTERVAL_S = 0.005  # the least time between two examinations of the queues for tasks to offer
@@ -43,6 +42,8 @@ OFFERS_BYTES_MAX = 32 << 10
 LOAN_TASKS_MAX = 500  # per loan; the caller of `lend` applies this limit and the next
 LOAN_BYTES = 64 << 10  # the approximate size limit of one loan
 INLINE_BYTES_MAX = 96 << 10  # a larger loan would delay Raft's messages, so the borrower reads it from Kafka
+
+Withholds = Callable[[QueueId, float, int], Reason | None]
 
 
 @dataclass(slots=True)
@@ -66,20 +67,16 @@ class Lender:
     """Offers this node's waiting tasks, and tracks each loan until its tasks are finished or taken back.
 
     Tasks finish in two steps. `receive` notes those that a `Settle` message reports as finished. The periodic `settle`
-    method later removes them from the index. The queues that one of `holds` withholds are not offered.
-
-    Attributes:
-        keys: For each key that is currently lent, the number of its Kafka records in open loans. A task can have
-            several records.
+    method later removes them from the index. `withholds` is `Holds.withholds`.
     """
 
-    def __init__(self, index: Index, ledger: Ledger, node: NodeState, holds: Sequence[Hold]) -> None:
-        self._index, self._ledger, self._node, self._holds = index, ledger, node, holds
+    def __init__(self, index: Index, ledger: Ledger, node: NodeState, withholds: Withholds) -> None:
+        self._index, self._ledger, self._node, self._withholds = index, ledger, node, withholds
         # The queues that may have tasks to offer, least recently lent first. A borrower treats a group's alike.
         self._groups: dict[Hashable, OrderedDict[QueueId, None]] = {}
         self._has_peers = False  # a single node does not maintain `_groups`
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
-        self.keys: Counter[int] = Counter()
+        self._keys: Counter[int] = Counter()  # by lent key, the number of its records in open loans
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
         self._offered: set[QueueId] = set()  # the queues that the other nodes believe to have tasks
         # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
@@ -98,7 +95,11 @@ class Lender:
 
     def is_busy(self, key: int) -> bool:
         """Return whether the task is in flight on this node or lent to another."""
-        return key in self._node.in_flight or key in self.keys
+        return key in self._node.in_flight or key in self._keys
+
+    def lent_among(self, keys: Sequence[int]) -> set[int]:
+        """Return those of the keys that are out on loan."""
+        return self._keys.keys() & keys if self._keys else set()
 
     def has_lent(self, peer: str, number: int) -> bool:
         return (peer, number) in self._loans
@@ -171,7 +172,7 @@ class Lender:
         origin = records.origin
         self._move(ask.queue, to_back=True)
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
-        self.keys.update(keys)
+        self._keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
             self._offered.discard(ask.queue)
         is_inline = sum(map(len, records.values)) <= INLINE_BYTES_MAX
@@ -199,7 +200,7 @@ class Lender:
         """Remove finished tasks from the index, and take back the loans of silent borrowers.
 
         Kafka may have a second record of a lent task, and this node does not start that record while the key is in
-        `self.keys`. A finished task therefore stays there until this node's replica of the ledger, which may lag,
+        `self._keys`. A finished task therefore stays there until this node's replica of the ledger, which may lag,
         shows it as claimed or executed. Otherwise the second record could start here without a claim.
         """
         if now < self._next_settle_s:
@@ -232,11 +233,11 @@ class Lender:
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:
-        """Subtract records that are no longer lent from the counts in `self.keys`."""
+        """Subtract records that are no longer lent from the counts in `self._keys`."""
         for key in keys:
-            self.keys[key] -= 1
-            if not self.keys[key]:
-                del self.keys[key]
+            self._keys[key] -= 1
+            if not self._keys[key]:
+                del self._keys[key]
 
     def _group(self, queue: QueueId) -> OrderedDict[QueueId, None]:
         name = queue.handler, queue.kind, queue.priority, queue.call
@@ -279,8 +280,7 @@ class Lender:
         dropped: list[QueueId] = []
         for queue in group:
             tasks = self._index.waiting_in(queue)
-            reasons = (hold.withholds(queue, now, wall_ms) for hold in self._holds)
-            reason = next(filter(None, reasons), None) if tasks else None
+            reason = self._withholds(queue, now, wall_ms) if tasks else None
             if tasks and reason is None:
                 offered[queue] = tasks
             elif (reason is None or reason.cause.reach is Reach.TENANT) and len(dropped) < dropped_max:

@@ -17,8 +17,8 @@ pytestmark = pytest.mark.unit
 LANE = "cpu-short"
 
 
-def tasks(handler: str, waiting: int, *, dispatched: int = 0, held: int = 0) -> QueueCount:
-    return QueueCount(handler, "", "io-short", waiting, dispatched, held, 1, 0)
+def tasks(handler: str, waiting: int, *, dispatched: int = 0, parked: int = 0) -> QueueCount:
+    return QueueCount(handler, "", "io-short", waiting, dispatched, parked, 1, 0)
 
 
 def node(
@@ -63,7 +63,7 @@ def test_a_node_without_measurements_adds_slots_but_does_not_lower_the_mean() ->
     assert seen.lanes[LANE].seconds == pytest.approx(100 * 2.0 / 4)
 
 
-def test_held_tasks_and_those_of_paused_or_missing_handlers_count_as_parked() -> None:
+def test_parked_tasks_and_those_of_paused_or_missing_handlers_count_as_parked() -> None:
     seen = count(node(tasks("a", 1, parked=2), tasks("b", 10, dispatched=20), tasks("gone", 100)), paused={"b"})
     assert {lane: one.records for lane, one in seen.lanes.items() if one.records} == {
         LANE: 21,

@@ -7,22 +7,18 @@ allows a run, the task waits here. It keeps its claim, so that the check's answe
 from __future__ import annotations
 
 from collections import Counter, OrderedDict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
 
 class ClaimedTasks:
-    """The records by queue, oldest first. Each is a `RawRecords` of one task. The tasks in flight bound them.
-
-    Attributes:
-        ready: By handler, an ordered set of the queues for which to request permits. The caller removes entries.
-    """
+    """The records by queue, oldest first. Each is a `RawRecords` of one task. The tasks in flight bound them."""
 
     def __init__(self) -> None:
         self._records: dict[QueueId, OrderedDict[tuple[RecordOrigin, int], RawRecords]] = {}
-        self.ready: dict[str, dict[QueueId, None]] = {}
+        self._ready: dict[str, dict[QueueId, None]] = {}  # by handler, the queues for which to request permits
 
     def __bool__(self) -> bool:
         return bool(self._records)
@@ -33,12 +29,12 @@ class ClaimedTasks:
     def __iter__(self) -> Iterator[RawRecords]:
         return iter([record for records in self._records.values() for record in records.values()])
 
-    def counts(self) -> Counter[tuple[str, str]]:
-        """Return the number of tasks by handler and kind."""
-        found: Counter[tuple[str, str]] = Counter()
-        for queue, records in self._records.items():
-            found[queue.handler, queue.kind] += len(records)
-        return found
+    def counts(self) -> Counter[QueueId]:
+        return Counter({queue: len(records) for queue, records in self._records.items()})
+
+    def ready(self) -> list[Collection[QueueId]]:
+        """Return a live view of each handler's queues that are not set aside."""
+        return [queues.keys() for queues in self._ready.values()]
 
     def first(self, queue: QueueId) -> RawRecords:
         return next(iter(self._records[queue].values()))
@@ -51,7 +47,7 @@ class ClaimedTasks:
 
     def wake(self, queue: QueueId) -> None:
         if queue in self._records:
-            self.ready.setdefault(queue.handler, {})[queue] = None
+            self._ready.setdefault(queue.handler, {})[queue] = None
 
     def remove(self, origin: RecordOrigin, offsets: Iterable[int]) -> None:
         if (records := self._records.get(origin.queue)) is not None:
@@ -62,8 +58,8 @@ class ClaimedTasks:
                 self.set_aside(origin.queue)
 
     def set_aside(self, queue: QueueId) -> None:
-        """Remove a queue from `ready` until `wake` is called for it."""
-        ready = self.ready.get(queue.handler, {})
+        """Leave a queue out of `ready` until `wake` is called for it."""
+        ready = self._ready.get(queue.handler, {})
         ready.pop(queue, None)
         if not ready:
-            self.ready.pop(queue.handler, None)
+            self._ready.pop(queue.handler, None)

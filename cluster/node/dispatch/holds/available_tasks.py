@@ -1,0 +1,82 @@
+"""The holds' view of the tasks that this node could take: those in its index, and those that other nodes offer.
+
+A hold can count these tasks and wake their queues, but cannot take, complete or move them.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from quorate.cluster.node.dispatch.index.index import Index
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordOrigin, Source
+
+
+class QueueContents(NamedTuple):
+    """The available tasks of one queue. Only `tasks` includes those on offer, of which nothing else is known.
+
+    Attributes:
+        tasks: Their number.
+        size_bytes: Their estimated size.
+        since_ms: When the oldest was stored, or None if all are on offer.
+        first_bodies: The body of the first task in each partition, or None if it is not cached.
+    """
+
+    tasks: int
+    size_bytes: float
+    since_ms: int | None
+    first_bodies: Sequence[bytes | None]
+
+
+class AvailableTasks:
+    def __init__(self, index: Index, borrower: Borrower) -> None:
+        self._index = index
+        self._borrower = borrower
+
+    def has_tasks(self, queue: QueueId) -> bool:
+        return self._index.waiting_in(queue) > 0 or self._borrower.offered_in(queue) > 0
+
+    def has_local_tasks(self, queue: QueueId) -> bool:
+        return self._index.waiting_in(queue) > 0
+
+    def counts(self) -> Counter[tuple[str, str]]:
+        """Return the number of tasks by handler and kind."""
+        return self._index.waiting + self._borrower.offered()
+
+    def contents(self, queue: QueueId) -> QueueContents:
+        subqueues = [each for each in self._index.subqueues_of(queue) if each.waiting]
+        return QueueContents(
+            tasks=sum(each.waiting for each in subqueues) + self._borrower.offered_in(queue),
+            size_bytes=sum(each.waiting * each.record_bytes for each in subqueues),
+            since_ms=min((each.since_ms for each in subqueues), default=None),
+            first_bodies=[each.first_body() for each in subqueues],
+        )
+
+    def is_revoked(self, origin: RecordOrigin) -> bool:
+        """Return whether a record comes from a partition that this node has lost or is handing over."""
+        return origin.source is Source.INDEX and not self._index.owns(origin.assignment)
+
+    def requested_queues(self) -> list[QueueId]:
+        """Return the queues from which this node has asked to borrow tasks, and has no answer yet."""
+        return [ask.queue for ask in self._borrower.open_asks()]
+
+    def held_back(self, queue: QueueId) -> None:
+        """Record that a tenant's queue must wait, so that the tenants in the overflow do not wait behind it."""
+        self._index.note_served(queue)
+
+    def wake(self, queues: Iterable[QueueId]) -> None:
+        """Have the dispatcher and the lender try these queues again."""
+        self._index.wake(queues)
+
+    def cancel_wake(self, queue: QueueId) -> None:
+        self._index.cancel_wake(queue)
+
+    def keep_offer(self, queue: QueueId, origin: RecordOrigin | None) -> None:
+        """Count a queue as offered until `forget_offer` is called. `origin` is that of its first task, if known."""
+        self._borrower.keep(queue, origin)
+
+    def forget_offer(self, queue: QueueId) -> None:
+        self._borrower.forget(queue)

@@ -1,0 +1,117 @@
+"""Asks other nodes for tasks, and starts those that they lend. A task counts as in flight from the request on."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+
+from quorate.cluster.node.dispatch.delivery import Delivery
+from quorate.cluster.node.dispatch.holds.filling import Filling
+from quorate.cluster.node.dispatch.holds.limiting import Limiting
+from quorate.cluster.node.dispatch.holds.this_node import InFlight
+from quorate.cluster.node.dispatch.instructions import AddInstruction, Revoke, Slots
+from quorate.cluster.node.dispatch.loans.borrower import Borrower
+from quorate.cluster.node.dispatch.loans.loan_messages import Loan
+from quorate.cluster.node.dispatch.permitting import Permitting
+from quorate.cluster.node.dispatch.rereads import Rereads
+from quorate.cluster.values.log.log_events import Fetched
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RawRecords, Source
+
+
+class Borrowing:
+    """`may_run` is `Holds.may_run`."""
+
+    def __init__(
+        self,
+        *,
+        borrower: Borrower,
+        rereads: Rereads,
+        permitting: Permitting,
+        delivery: Delivery,
+        filling: Filling,
+        limiting: Limiting,
+        in_flight: InFlight,
+        may_run: Callable[[QueueId], bool],
+        counters: Counter[str],
+        instruct: AddInstruction,
+    ) -> None:
+        self._borrower = borrower
+        self._rereads = rereads
+        self._permitting = permitting
+        self._delivery = delivery
+        self._filling = filling
+        self._limiting = limiting
+        self._in_flight = in_flight
+        self._may_run = may_run
+        self._counters = counters
+        self._instruct = instruct
+
+    def ask(self, queue: QueueId, count: int, now: float) -> int:
+        """Ask for up to `count` tasks of a queue, and return for how many."""
+        if (request := self._borrower.ask(queue, count, now)) is None:
+            return 0
+        asked, message = request
+        self._in_flight.add(queue, asked)
+        self._instruct(message)
+        return asked
+
+    def reserve(self, slots: Slots) -> None:
+        """Reserve slots for the tasks that were asked for, or whose bodies are being read."""
+        for ask in self._borrower.open_asks():
+            slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
+        for records in self._rereads.loans():
+            slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
+
+    def expire_asks(self, now: float) -> None:
+        for ask in self._borrower.expire(now):
+            self._in_flight.add(ask.queue, -ask.tasks)
+
+    def revoke_loans(self) -> None:
+        """Start no more of the tasks that were borrowed so far."""
+        for number in self._borrower.loans():
+            self._instruct(Revoke((Source.LOAN, number)))
+
+    def accept(self, peer: str, loan: Loan, now: float, wall_ms: int) -> None:
+        """Start the tasks of a loan, request their bodies if it has none, or return it if it is no longer wanted."""
+        if loan.number in self._borrower.loans():
+            return
+        ask, origin = self._borrower.accept(peer, loan)
+        records = RawRecords(
+            origin,
+            loan.keys,
+            loan.values,
+            loan.offsets,
+            must_claim=True,
+            suspect_below=loan.suspect_below,
+            stored_s=now - loan.waited_ms / 1000,
+        )
+        if ask is not None:
+            self._in_flight.add(ask.queue, -ask.tasks)
+            self._filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
+        if ask is None or not self._may_run(ask.queue):
+            self._delivery.settle(origin, loan.offsets, is_finished=False)
+        elif loan.values:
+            self._counters["borrowed"] += self._permitting.start(records, now, wall_ms)
+        elif loan.offsets:
+            self._in_flight.add(ask.queue, len(loan.offsets))
+            self._instruct(self._rereads.for_loan(records))
+        else:
+            self._limiting.found_empty(ask.queue, is_pending=loan.is_pending)
+
+    def fetched(self, records: RawRecords, fetched: Fetched, now: float, wall_ms: int) -> None:
+        """Start the tasks of a loan whose bodies were read from Kafka, and give back those that were not found."""
+        # Match the key too, because an offset may hold another record after a broker failover.
+        groups = (group for group in fetched.groups if group.queue == records.origin.queue)
+        found = {
+            (offset, key): value
+            for group in groups
+            for offset, key, value in zip(group.offsets, group.keys, group.values, strict=True)
+        }
+        values = [found.get(row, b"") for row in zip(records.offsets, records.keys, strict=True)]
+        missing = [offset for offset, value in zip(records.offsets, values, strict=True) if not value]
+        self._in_flight.add(records.origin.queue, -len(values))
+        self._delivery.settle(records.origin, missing, is_finished=False)
+        if positions := [at for at, value in enumerate(values) if value]:
+            complete_records = records._replace(values=values).only(positions)
+            self._counters["borrowed"] += self._permitting.start(complete_records, now, wall_ms)
