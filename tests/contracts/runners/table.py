@@ -15,33 +15,32 @@ from tests.contracts.runners.runner import Runner
 PAGE: Final = Path(__file__).parents[3] / "docs" / "use" / "languages.md"
 BEGIN: Final = "<!-- the contract: written by `make contract` -->\n"
 END: Final = "<!-- the end of the contract -->\n"
-KEPT, BROKEN, NOT_PLAYED = "✓", "(**broken**)", "(?)"
+KEPT, BROKEN, NOT_PLAYED = "✓", "**broken**", "?"
 
 Results = Mapping[tuple[str, str], bool]  # by names of runner and case: whether it keeps it
 
 
 def render(cases: Iterable[Case], runners: Iterable[Runner], results: Results) -> str:
-    """Return a row for each case with its exceptions, the reasons for them, and then the cases of a single runner."""
+    """Return a table with a row per case and a column per runner, its notes, and the cases of a single runner."""
     cases, runners = list(cases), list(runners)
     notes: dict[str, int] = {}
-    lines = [f"\nThe runner types are {', '.join(runner.name for runner in runners)}."]
-    lines += _rows("Behavior", [case for case in cases if not case.only_of], runners, results, notes)
+    lines = _rows([case for case in cases if not case.only_of], runners, results, notes)
     lines += ["", *(f"{number}. {why}" for why, number in notes.items())]
     for runner in runners:
         own = [case for case in cases if case.only_of == runner.name]
-        lines += _rows(f"Behavior of {runner.name}", own, [runner], results, notes) if own else []
+        lines += _rows(own, [runner], results, notes) if own else []
     return "\n".join(lines).rstrip("\n") + "\n"
 
 
-def _rows(
-    title: str, cases: Iterable[Case], runners: Sequence[Runner], results: Results, notes: dict[str, int]
-) -> list[str]:
-    rows = [f"\n| {title} | Exceptions |", "|---|---|"]
-    for case in cases:
-        cells = {runner.name: _cell(case, runner, results, notes) for runner in runners}
-        exceptions = ", ".join(f"{name} {cell}" for name, cell in cells.items() if cell != KEPT)
-        rows.append(f"| {case.says} | {exceptions or 'None'} |")
-    return rows
+def _rows(cases: Iterable[Case], runners: Sequence[Runner], results: Results, notes: dict[str, int]) -> list[str]:
+    return [
+        f"\n| Behavior | {' | '.join(runner.name for runner in runners)} |",
+        "|---" * (len(runners) + 1) + "|",
+        *(
+            f"| {case.says} | {' | '.join(_cell(case, runner, results, notes) for runner in runners)} |"
+            for case in cases
+        ),
+    ]
 
 
 def _cell(case: Case, runner: Runner, results: Results, notes: dict[str, int]) -> str:

@@ -30,5 +30,5 @@ def test_what_is_broken_or_was_not_played_is_shown() -> None:
         for name, excused in (("a", {}), ("b", {}), ("c", {}), ("d", {"one": "it cannot count"}))
     ]
     table = render([case], runners, {("a", "one"): True, ("b", "one"): False})
-    assert "| it counts | b (**broken**), c (?), d (1) |" in table
+    assert "| it counts | ✓ | **broken** | ? | (1) |" in table
     assert "1. it cannot count" in table
