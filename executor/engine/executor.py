@@ -445,7 +445,7 @@ class Executor:
             until_s: Expiry time on the `time.monotonic` clock. The executor keeps a safety margin of one second.
         """
         with contextlib.suppress(ExecutorStopped):  # a stopped executor runs nothing that needs a lease
-            self._intake.post(partial(self._owner.commands.hold, lease, until_s))
+            self._intake.post(partial(self._owner.commands.set_lease, lease, until_s))
 
     def last_will(self, argv: Sequence[str]) -> None:
         """Register a command to run once if this process dies.

@@ -172,7 +172,7 @@ class OutcomeTracker:
                 self._kill_at_s[number] = now + kill_after_s
         return queued, sent
 
-    def hold(self, lease: int, now: float) -> None:
+    def set_lease(self, lease: int, now: float) -> None:
         """React to the node now holding `lease`: queued tasks that need a different lease end as RETURNED."""
         # A task's `lease` is 0 if it needs none.
         for task in self._scheduler.backlog.withdraw(lambda task: task.lease not in (0, lease), now):

@@ -137,15 +137,15 @@ class OwnerCommands:
         for task in found:
             self._outcomes.end(task, Status.RETURNED)
 
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         """Set or renew the node's lease, until the time `until_s`.
 
         A task may require a particular lease. When the lease changes, queued tasks that require a different one end as
         RETURNED.
         """
         if lease != self._supervisor.lease:
-            self._outcomes.hold(lease, time.monotonic())
-        self._supervisor.hold(lease, until_s)
+            self._outcomes.set_lease(lease, time.monotonic())
+        self._supervisor.set_lease(lease, until_s)
 
     def use(self, handlers: Collection[str]) -> dict[str, tuple[int, int]]:
         """Return the current usage of each of the handlers, as the task counts `(queued, running)`."""

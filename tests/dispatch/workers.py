@@ -130,7 +130,7 @@ class Supervisor:
     def start(self, request: Start, now: float) -> None:
         self.runners[request.runner] = Worker(self.workers, request)
 
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         self.lease, self.until_s = lease, until_s
 
     @property
@@ -187,7 +187,7 @@ class Worker(Runner):
         self.drain_started_at_s = now
         self._world.after(0.0, self._start_calls, self)
 
-    def hold(self, lease: int, until_s: float) -> None: ...
+    def set_lease(self, lease: int, until_s: float) -> None: ...
 
     def announce_shutdown(self, numbers: Sequence[int], exit_by_s: float) -> None: ...
 

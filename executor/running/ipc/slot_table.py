@@ -69,14 +69,14 @@ class SlotTable:
 
     # Leases.
 
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         """Set the current lease and its monotonic expiry time. Called by the node."""
         if self._header[_LEASE] != lease:
             self._header_floats[_EXPIRY] = 0.0
             self._header[_LEASE] = lease
         self._header_floats[_EXPIRY] = until_s
 
-    def holds(self, lease: int, now: float) -> bool:
+    def has_lease(self, lease: int, now: float) -> bool:
         """Return whether `lease` is the current lease and has not expired, so that its tasks may run."""
         if self._header[_LEASE] != lease:
             return False
@@ -87,7 +87,7 @@ class SlotTable:
         """Return whether any task is running under a lease that has expired or been replaced."""
         if self.leases.tobytes() == _NO_LEASES:
             return False
-        return not all(self.holds(lease, now) for lease in {*self.leases.tolist()} - {0})
+        return not all(self.has_lease(lease, now) for lease in {*self.leases.tolist()} - {0})
 
     @property
     def was_killed_for_lease(self) -> bool:

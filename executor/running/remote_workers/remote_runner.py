@@ -130,7 +130,7 @@ class RemoteRunner(Runner):
             self.drain_started_at_s = now
             self._send_drain()
 
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         """Set or renew the lease. A new lease is sent immediately, and a renewal with the next heartbeat reply."""
         previous_lease, _ = self._lease
         is_new = previous_lease != lease

@@ -82,7 +82,7 @@ class Runner(ABC):
         """Ask the runner to finish its tasks and exit. No more tasks may be sent to it."""
 
     @abstractmethod
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         """Set or renew the current lease.
 
         A task whose `Task.lease` is this number may run until the monotonic time `until_s`. Tasks without a lease are

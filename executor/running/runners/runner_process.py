@@ -77,9 +77,9 @@ class RunnerProcess(Runner):
         """Whether the process has been forked. The supervisor drops the runner after its exit."""
         return bool(self.pid)
 
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         """Publish the node's lease. Tasks that carry it may run until `until_s`."""
-        self.table.hold(lease, until_s)
+        self.table.set_lease(lease, until_s)
 
     def send(self, first: int, tasks: Sequence[Task]) -> None:
         """Send a batch of tasks, numbered consecutively from `first`."""

@@ -70,11 +70,11 @@ class RunnerSupervisor:
     def fork_server_pid(self) -> int | None:
         return None if self._server is None else self._server.pid
 
-    def hold(self, lease: int, until_s: float) -> None:
+    def set_lease(self, lease: int, until_s: float) -> None:
         """Allow all current and future runners to run tasks with this lease until `until_s`."""
         self.lease, self._until_s = lease, until_s
         for runner in self.runners.values():
-            runner.hold(lease, until_s)
+            runner.set_lease(lease, until_s)
 
     def last_will(self, argv: tuple[str, ...]) -> None:
         """Register the command that the first fork server runs if this process dies, once all runners have exited.
@@ -154,7 +154,7 @@ class RunnerSupervisor:
     def adopt(self, runner: Runner) -> None:
         """Add a runner that was started elsewhere."""
         self.runners[runner.number] = runner
-        runner.hold(self.lease, self._until_s)
+        runner.set_lease(self.lease, self._until_s)
 
     def receive(self, runner: Runner, messages: Sequence[Message]) -> None:
         self.received += [(runner, message) for message in messages]

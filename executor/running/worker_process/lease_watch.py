@@ -33,9 +33,9 @@ class LeaseWatch:
         """Register the task's lease immediately before its handler starts, or raise `LeaseNotHeld`."""
         if not self._is_watching:
             self._start()
-        if self._table.holds(lease, time.monotonic()):
+        if self._table.has_lease(lease, time.monotonic()):
             self._table.leases[row] = lease  # the watch sees the task only from here on, so check again
-            if self._table.holds(lease, time.monotonic()):
+            if self._table.has_lease(lease, time.monotonic()):
                 return
             self._table.leases[row] = 0
         raise LeaseNotHeld(f"the task did not start, because its lease {lease} had expired or was no longer held")

@@ -33,7 +33,7 @@ def begin(runner: Runner, name: str, folder: Path, *, lease: int, until_s: float
     """Start a task with this lease that runs until the file "end" exists. The held lease expires in `until_s`."""
     runner.await_message("hello")
     (folder / "started").unlink(missing_ok=True)
-    runner.table.hold(LEASE, time.monotonic() + until_s)
+    runner.table.set_lease(LEASE, time.monotonic() + until_s)
     number = runner.run(name, str(folder / "end"), str(folder / "started"), lease=lease)
     await_file(folder / "started")
     return number
@@ -54,12 +54,12 @@ def test_a_task_starts_only_under_a_held_and_unexpired_lease(
     end, started = str(tmp_path / "end"), tmp_path / "started"
     (tmp_path / "end").touch()
     for lease, until_s in ((0, 0.0), (LEASE + 1, FAR_S), (LEASE, LEASE_MARGIN_S), (LEASE, 0.0)):
-        runner.table.hold(lease, time.monotonic() + until_s)
+        runner.table.set_lease(lease, time.monotonic() + until_s)
         status, _, error, *_ = runner.outcome(runner.run(f"{prefix}wait_for", end, str(started), lease=LEASE))
         assert (status, "did not start" in error) == ("returned", True)
         assert not started.exists()
     assert runner.outcome(runner.run(f"{prefix}noop"))[0] == "done"
-    runner.table.hold(LEASE, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE, time.monotonic() + FAR_S)
     assert runner.outcome(runner.run(f"{prefix}wait_for", end, str(started), lease=LEASE))[0] == "done"
 
 
@@ -73,11 +73,11 @@ def test_the_lease_is_checked_after_the_import(start_runner: Start, tmp_path: Pa
     )
     runner = start_runner(form, folder=tmp_path)
     runner.await_message("hello")
-    runner.table.hold(LEASE, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE, time.monotonic() + FAR_S)
     runner.data.sendall(encode_frame(["load", [["slow_to_load:act", "slow_to_load", None]]]))
     number = runner.run("slow_to_load:act", lease=LEASE)
     await_file(tmp_path / "loading")
-    runner.table.hold(LEASE + 1, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE + 1, time.monotonic() + FAR_S)
     (tmp_path / "go on").touch()
     assert runner.outcome(number)[0] == "returned"
     assert not (tmp_path / "acted").exists()
@@ -91,7 +91,7 @@ def test_a_worker_exits_before_the_lease_of_its_task_expires(
         runner = start_runner(form)
         number = begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
         expiry_s = time.monotonic() + SOON_S
-        runner.table.hold(LEASE, expiry_s)
+        runner.table.set_lease(LEASE, expiry_s)
         assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
         assert runner.table.was_killed_for_lease
         assert [each for each, _ in runner.table.running()] == [number]
@@ -107,7 +107,7 @@ def test_a_worker_exits_when_the_lease_is_replaced(
 ) -> None:
     runner = start_runner(form)
     begin(runner, f"{prefix}wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
-    runner.table.hold(LEASE + 1, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE + 1, time.monotonic() + FAR_S)
     assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
 
 
@@ -119,7 +119,7 @@ def test_a_worker_exits_in_time_even_if_its_node_has_stopped_reading(start_runne
         begin(runner, "wait_for", tmp_path, lease=LEASE, until_s=FAR_S)
         runner.run_many("say_much", [((2_000,), {})] * 40)  # 16 KB of output each
         expiry_s = time.monotonic() + SOON_S + 2
-        runner.table.hold(LEASE, expiry_s)
+        runner.table.set_lease(LEASE, expiry_s)
         assert runner.process.wait(20) == LEASE_EXPIRED_EXIT_CODE
         return time.monotonic() - expiry_s
 
@@ -132,7 +132,7 @@ def test_a_task_without_a_lease_is_unaffected_by_earlier_leased_tasks(
 ) -> None:
     runner = start_runner(form)
     runner.await_message("hello")
-    runner.table.hold(LEASE, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE, time.monotonic() + FAR_S)
     for name in (f"{prefix}noop", f"{prefix}add", f"{prefix}fail"):
         runner.outcome(runner.run(name, lease=LEASE))
     number = begin(runner, f"{prefix}wait_for", tmp_path, lease=0, until_s=LEASE_MARGIN_S)
@@ -149,11 +149,11 @@ def test_a_task_keeps_running_while_its_lease_is_renewed(
         runner, started = start_runner(form), tmp_path / f"started within {usable_s}"
         runner.await_message("hello")
         renew_by_s = time.monotonic() + usable_s
-        runner.table.hold(LEASE, renew_by_s + LEASE_MARGIN_S)
+        runner.table.set_lease(LEASE, renew_by_s + LEASE_MARGIN_S)
         number = runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(started), lease=LEASE)
         while not started.exists() and time.monotonic() < renew_by_s:
             time.sleep(0.002)
-        runner.table.hold(LEASE, time.monotonic() + FAR_S)
+        runner.table.set_lease(LEASE, time.monotonic() + FAR_S)
         if time.monotonic() < renew_by_s:
             break
     live_until(runner, renew_by_s + 2 * LEASE_CHECK_S)  # without the renewal, it has exited by then
@@ -167,10 +167,10 @@ def test_an_abandoned_task_that_outlives_its_lease_ends_the_worker(
 ) -> None:
     runner = start_runner(form)
     runner.await_message("hello")
-    runner.table.hold(LEASE, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE, time.monotonic() + FAR_S)
     number = runner.run(name, str(tmp_path / "end"), lease=LEASE)
     assert runner.outcome(number)[0] == "timed_out"
-    runner.table.hold(LEASE + 1, time.monotonic() + FAR_S)
+    runner.table.set_lease(LEASE + 1, time.monotonic() + FAR_S)
     assert runner.await_end() == LEASE_EXPIRED_EXIT_CODE
     (tmp_path / "end").touch()  # lets its subprocess exit
 

@@ -172,7 +172,7 @@ def test_what_a_runner_did_not_begin_as_its_lease_was_not_held_is_returned_and_m
 def test_another_lease_sends_back_what_waits_for_the_old_one_and_nothing_else() -> None:
     books = Books(0)
     books.scheduler.offer([Task(lease, lease, 1, "h", b"", lease=lease) for lease in (0, 7, 8)], 0.0)
-    books.outcomes.hold(8, 0.0)
+    books.outcomes.set_lease(8, 0.0)
     assert books.statuses() == {7: Status.RETURNED}
 
 

@@ -38,39 +38,39 @@ def table() -> SlotTable:
 
 
 def test_a_lease_is_held_until_shortly_before_its_hour_and_no_other_is(table: SlotTable) -> None:
-    assert not table.holds(7, NOW)
-    table.hold(7, NOW + 10)
-    assert table.holds(7, NOW)
-    assert table.holds(7, NOW + 10 - LEASE_MARGIN_S - 0.01)
-    assert not table.holds(7, NOW + 10 - LEASE_MARGIN_S)
-    assert not table.holds(6, NOW)
-    table.hold(7, NOW + 20)
-    assert table.holds(7, NOW + 10)
+    assert not table.has_lease(7, NOW)
+    table.set_lease(7, NOW + 10)
+    assert table.has_lease(7, NOW)
+    assert table.has_lease(7, NOW + 10 - LEASE_MARGIN_S - 0.01)
+    assert not table.has_lease(7, NOW + 10 - LEASE_MARGIN_S)
+    assert not table.has_lease(6, NOW)
+    table.set_lease(7, NOW + 20)
+    assert table.has_lease(7, NOW + 10)
 
 
 def test_who_reads_while_another_lease_is_written_never_takes_its_hour_for_that_of_the_old_one(
     table: SlotTable,
 ) -> None:
     # Given an old lease whose hour is over
-    table.hold(7, NOW - 10)
+    table.set_lease(7, NOW - 10)
     seen: list[tuple[bool, bool]] = []
     # When the new one is written
-    stop = at_each_line(SlotTable.hold, lambda: seen.append((table.holds(7, NOW), table.holds(8, NOW))))
-    table.hold(8, NOW + 10)
+    stop = at_each_line(SlotTable.set_lease, lambda: seen.append((table.has_lease(7, NOW), table.has_lease(8, NOW))))
+    table.set_lease(8, NOW + 10)
     stop()
     # Then
     assert len(seen) == 4
     assert {old for old, _ in seen} == {False}
-    assert table.holds(8, NOW)
+    assert table.has_lease(8, NOW)
 
 
 def test_who_reads_while_another_lease_is_written_never_takes_the_old_hour_for_that_of_the_new_one(
     table: SlotTable,
 ) -> None:
-    table.hold(7, NOW + 10)
+    table.set_lease(7, NOW + 10)
     seen: list[bool] = []
-    stop = at_each_line(SlotTable.hold, lambda: seen.append(table.holds(8, NOW)))
-    table.hold(8, NOW - 10)
+    stop = at_each_line(SlotTable.set_lease, lambda: seen.append(table.has_lease(8, NOW)))
+    table.set_lease(8, NOW - 10)
     stop()
     assert len(seen) == 4
     assert set(seen) == {False}
@@ -80,37 +80,37 @@ def test_who_reads_while_another_lease_is_written_never_takes_the_old_hour_for_t
 def test_who_is_overtaken_by_a_writer_while_it_reads_does_not_take_the_new_hour_for_the_old_lease(
     table: SlotTable, line: int
 ) -> None:
-    table.hold(7, NOW - 10)
+    table.set_lease(7, NOW - 10)
     lines: list[None] = []
 
     def write() -> None:
         lines.append(None)
         if len(lines) == line + 1:
-            table.hold(8, NOW + 10)
+            table.set_lease(8, NOW + 10)
 
-    stop = at_each_line(SlotTable.holds, write)
-    is_held = table.holds(7, NOW)
+    stop = at_each_line(SlotTable.has_lease, write)
+    is_held = table.has_lease(7, NOW)
     stop()
     assert len(lines) > line
     assert not is_held
 
 
 def test_a_renewal_is_never_seen_as_an_end(table: SlotTable) -> None:
-    table.hold(7, NOW + 10)
+    table.set_lease(7, NOW + 10)
     seen: list[bool] = []
-    stop = at_each_line(SlotTable.hold, lambda: seen.append(table.holds(7, NOW)))
-    table.hold(7, NOW + 20)
+    stop = at_each_line(SlotTable.set_lease, lambda: seen.append(table.has_lease(7, NOW)))
+    table.set_lease(7, NOW + 20)
     stop()
     assert set(seen) == {True}
 
 
 def test_something_outlives_its_lease_when_the_hour_is_over_or_another_is_held(table: SlotTable) -> None:
-    table.hold(7, NOW + 10)
+    table.set_lease(7, NOW + 10)
     assert not table.has_expired_lease(NOW + 99), "nothing runs"
     table.leases[SLOTS_MAX - 1] = 7
     assert not table.has_expired_lease(NOW)
     assert table.has_expired_lease(NOW + 10)
-    table.hold(8, NOW + 99)
+    table.set_lease(8, NOW + 99)
     assert table.has_expired_lease(NOW)
     table.leases[SLOTS_MAX - 1] = 0
     table.leases[3] = 8
@@ -120,7 +120,7 @@ def test_something_outlives_its_lease_when_the_hour_is_over_or_another_is_held(t
 def test_the_columns_do_not_touch_one_another(table: SlotTable) -> None:
     table.numbers[SLOTS_MAX - 1], table.starts[0], table.starts[SLOTS_MAX - 1] = 5, 1.5, 2.5
     table.leases[0], table.last_started = 7, 9
-    table.hold(3, 4.0)
+    table.set_lease(3, 4.0)
     table.record_lease_kill()
     assert (table.numbers[SLOTS_MAX - 1], table.starts[0], table.starts[SLOTS_MAX - 1]) == (5, 1.5, 2.5)
     assert (table.leases[0], table.last_started, table.was_killed_for_lease) == (7, 9, True)
