@@ -56,6 +56,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     # The thread that owns all runners, and its public interface.
     ("executor/engine/owner_commands.py", "executor/engine/submitted_runs.py"),
     ("executor/engine/owner_thread.py",),
+    ("executor/engine/task_calls.py", "executor/engine/control_calls.py", "executor/engine/report_calls.py"),
     ("executor/engine/executor.py",),
     ("executor/rpc/", "executor/languages.py", "executor/worker_process.py"),
     ("executor/__init__.py", "executor/internal_api.py"),

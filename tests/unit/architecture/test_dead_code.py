@@ -25,7 +25,7 @@ USED_ELSEWHERE = (
     *("cluster/server/deferred_waits.py:intercept_service", "cluster/server/guard.py:intercept_service"),  # gRPC
     "executor/running/worker_process/reporting/output.py",  # the methods of `sys.stdout`
     "executor/running/worker_process/reporting/task_log.py:emit",  # logging
-    *("executor/engine/executor.py:zygote_pid", "cluster/local/local_cluster.py:await_end"),  # released
+    *("executor/engine/report_calls.py:zygote_pid", "cluster/local/local_cluster.py:await_end"),  # released
     "cluster/cli/deployment/chaos.py:ONE",  # a value of an option
 )
 
