@@ -7,7 +7,6 @@ cluster's unfinished work, which is counted from the statuses of all nodes.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.flow.flow_thread import FlowThread
@@ -29,7 +28,6 @@ STATUS_EVERY_S = 1.0
 STOP_S = 5.0
 
 
-@dataclass(eq=False)
 class Housekeeping:
     """The `housekeeping` thread, which does its work about once a second and after each change of limits.
 
@@ -41,67 +39,75 @@ class Housekeeping:
         chores: Further functions to call on each pass.
     """
 
-    context: NodeContext
-    absent: AbsentHandlers
-    flow: FlowThread
-    reports: TaskReports
-    backlog: BacklogTracker
-    topics: TopicChores
-    dead: DeadTasks
-    chores: Sequence[Callable[[], None]]
-
-    def __post_init__(self) -> None:
-        wake = self.context.limits.has_changed.set
-        self._thread = WatchedThread("housekeeping", self._run, self.context.failed, wake, STOP_S)
+    def __init__(
+        self,
+        context: NodeContext,
+        absent: AbsentHandlers,
+        flow: FlowThread,
+        reports: TaskReports,
+        backlog: BacklogTracker,
+        topics: TopicChores,
+        dead: DeadTasks,
+        chores: Sequence[Callable[[], None]],
+    ) -> None:
+        self._context = context
+        self._absent = absent
+        self._flow = flow
+        self._reports = reports
+        self._backlog = backlog
+        self._topics = topics
+        self._dead = dead
+        self._chores = chores
+        wake = self._context.limits.has_changed.set
+        self._thread = WatchedThread("housekeeping", self._run, self._context.failed, wake, STOP_S)
         self.start, self.stop = self._thread.start, self._thread.stop
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            self.context.limits.has_changed.wait(STATUS_EVERY_S)
-            self.context.limits.has_changed.clear()
-            if (
-                self.context.executor.failure is not None
-            ):  # the node would otherwise keep its partitions, and run nothing
-                raise ExecutorError(f"the executor has stopped: {self.context.executor.failure}")
-            self.context.limits.apply(self.context.executor)
-            self.absent.update()
+            self._context.limits.has_changed.wait(STATUS_EVERY_S)
+            self._context.limits.has_changed.clear()
+            # The node would otherwise keep its partitions, and run nothing.
+            if self._context.executor.failure is not None:
+                raise ExecutorError(f"the executor has stopped: {self._context.executor.failure}")
+            self._context.limits.apply(self._context.executor)
+            self._absent.update()
             status = self._status()
-            self.context.ledger.broadcast_status(encode_news(status))
-            self.backlog.count([status, *self.context.others.refresh()])
-            for chore in self.chores:
+            self._context.ledger.broadcast_status(encode_news(status))
+            self._backlog.count([status, *self._context.others.refresh()])
+            for chore in self._chores:
                 chore()
 
     def _status(self) -> NodeNews:
-        statistics = self.context.executor.statistics()
+        statistics = self._context.executor.statistics()
         # A drained node starts no tasks, so it advertises no worker slots.
-        is_drained = self.context.settings.listen in drained_nodes(self.context.limits.state())
+        is_drained = self._context.settings.listen in drained_nodes(self._context.limits.state())
         lanes = {lane.value: LaneLoad(slots=one.slots, mean_s=one.mean_s) for lane, one in statistics.lanes.items()}
-        handlers = dict(self.context.executor.handlers)
+        handlers = dict(self._context.executor.handlers)
         has_running = any(lane.running for lane in statistics.lanes.values())
-        queued_and_running = self.context.executor.use(handlers) if has_running else {}
+        queued_and_running = self._context.executor.use(handlers) if has_running else {}
         running = {name: count for name, (_queued, count) in queued_and_running.items() if count}
         return NodeNews(
-            name=self.context.settings.name,
-            api=self.context.settings.api,
+            name=self._context.settings.name,
+            api=self._context.settings.api,
             lanes={} if is_drained else lanes,
-            in_flight=self.flow.keys_in_flight(KEYS_MAX),
+            in_flight=self._flow.keys_in_flight(KEYS_MAX),
             handlers=tuple(sorted(handlers)),
-            absent=tuple(self.absent.day_by_handler),
+            absent=tuple(self._absent.day_by_handler),
             parameters={name: one.parameters for name, one in handlers.items() if one.parameters is not None},
             modules={name: one.module for name, one in handlers.items() if one.module},
             run_s={name: one.mean_wall_s for name, one in statistics.handlers.items() if one.mean_wall_s},
             runs=_run_totals(statistics),
             running=running,
             limits={name: one.limits for name, one in handlers.items() if one.limits},
-            index=self.flow.summary,  # the unfinished tasks in this node's partitions
-            delayed=self.topics.delayed,
-            dead=self.dead.unsettled_count() or 0,
-            has_waiters=self.flow.has_waiters,
-            older_than={release: self.context.others.older_than(release) for release in RELEASES},
-            protocols=self.context.others.protocols,
+            index=self._flow.summary,  # the unfinished tasks in this node's partitions
+            delayed=self._topics.delayed,
+            dead=self._dead.unsettled_count() or 0,
+            has_waiters=self._flow.has_waiters,
+            older_than={release: self._context.others.older_than(release) for release in RELEASES},
+            protocols=self._context.others.protocols,
             progress={
                 one.key: ProgressView(done=one.done, total=one.total, note=one.note)
-                for one in self.reports.newest(PROGRESS_MAX)
+                for one in self._reports.newest(PROGRESS_MAX)
             },
         )
 

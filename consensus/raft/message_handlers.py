@@ -10,7 +10,6 @@ IDs such as A9 refer to entries in docs/develop/consensus.md.
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
 from typing import Any
 
 from quorate.consensus.raft import messages
@@ -28,22 +27,31 @@ from quorate.consensus.storage.snapshots import Snapshot, SnapshotStore
 LOG = logging.getLogger("quorate.consensus")
 
 
-@dataclass(eq=False)
 class MessageHandlers:
     """Dispatches one node's incoming messages. The caller must stop the node once `fatal_error` is set."""
 
-    _environment: Environment
-    _library: Library
-    _log: DurableLog
-    _campaigns: Campaigns
-    _agreement: Agreement
-    _replication: Replication
-    _proposals: Proposals
-    _snapshots: SnapshotStore
-    _machine: StateMachine
-    fatal_error: BaseException | None = None  # the error that must stop this node
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        environment: Environment,
+        library: Library,
+        log: DurableLog,
+        campaigns: Campaigns,
+        agreement: Agreement,
+        replication: Replication,
+        proposals: Proposals,
+        snapshots: SnapshotStore,
+        machine: StateMachine,
+    ) -> None:
+        self._environment = environment
+        self._library = library
+        self._log = log
+        self._campaigns = campaigns
+        self._agreement = agreement
+        self._replication = replication
+        self._proposals = proposals
+        self._snapshots = snapshots
+        self._machine = machine
+        self.fatal_error: BaseException | None = None  # the error that must stop this node
         self._name, self._links, self._clock = self._environment.node, self._environment.links, self._environment.clock
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from dataclasses import dataclass
 
 from quorate.consensus.raft import membership
 from quorate.consensus.raft.durable_log import DurableLog, is_urgent
@@ -31,18 +30,24 @@ BATCH_WAIT_S = 0.005  # the longest wait for earlier entries to commit, which ca
 HAND_OVER_S = 0.2  # time for the successor to be elected; after that, this leader resumes appending
 
 
-@dataclass(eq=False)
 class Proposals:
     """One node's queue of proposals. Each Raft tick calls `submit`, which empties the queue once it is due."""
 
-    _environment: Environment
-    _library: Library
-    _log: DurableLog
-    _peers: Peers
-    _replication: Replication
-    _machine: StateMachine
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        environment: Environment,
+        library: Library,
+        log: DurableLog,
+        peers: Peers,
+        replication: Replication,
+        machine: StateMachine,
+    ) -> None:
+        self._environment = environment
+        self._library = library
+        self._log = log
+        self._peers = peers
+        self._replication = replication
+        self._machine = machine
         self._name, self._links, self._clock = self._environment.node, self._environment.links, self._environment.clock
         self._waiting: deque[tuple[bytes, int | None]] = deque()  # command, and its proposer's applied index
         self._waiting_bytes = 0

@@ -45,9 +45,12 @@ class MessageNumbers:
     """
 
     sent: int = 0
-    _linked_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when its connection last changed
-    _went_back_at: dict[str, int] = field(default_factory=dict)  # by peer: `sent` when the leader last went back
-    _in_flight: dict[str, list[int]] = field(default_factory=dict)  # by peer: the numbers of unanswered appends
+    # By peer: `sent` when its connection last changed.
+    _linked_at: dict[str, int] = field(init=False, default_factory=dict)
+    # By peer: `sent` when the leader last went back.
+    _went_back_at: dict[str, int] = field(init=False, default_factory=dict)
+    # By peer: the numbers of unanswered appends.
+    _in_flight: dict[str, list[int]] = field(init=False, default_factory=dict)
 
     def begin(self) -> None:
         """Start a new term as leader. The numbering continues from the previous term."""
@@ -90,22 +93,31 @@ class MessageNumbers:
         self._linked_at[peer] = self.sent
 
 
-@dataclass(eq=False)
 class Replication:
     """The replication state of all followers. `begin` resets it whenever this node becomes the leader."""
 
-    _log: Log
-    _snapshots: SnapshotStore
-    _send: Callable[[str, dict[str, Any]], bool]
-    next_index: MutableMapping[Any, int]
-    match_index: MutableMapping[Any, int]
-    chunk_bytes: int = CHUNK_BYTES
-    voters_at: Callable[[int], tuple[str, ...]] = lambda _index: ()
-    numbers: MessageNumbers = field(default_factory=MessageNumbers)
-    _transfers: dict[Any, Transfer] = field(default_factory=dict)
-    _round_messages: dict[int, dict[str, Any]] = field(default_factory=dict)  # the appends built since `begin_round`
-    # The followers that have reported on this connection that they have caught up.
-    _caught_up: set[Any] = field(default_factory=set)
+    def __init__(
+        self,
+        log: Log,
+        snapshots: SnapshotStore,
+        send: Callable[[str, dict[str, Any]], bool],
+        next_index: MutableMapping[Any, int],
+        match_index: MutableMapping[Any, int],
+        chunk_bytes: int = CHUNK_BYTES,
+        voters_at: Callable[[int], tuple[str, ...]] = lambda _index: (),
+    ) -> None:
+        self._log = log
+        self._snapshots = snapshots
+        self._send = send
+        self.next_index = next_index
+        self.match_index = match_index
+        self.chunk_bytes = chunk_bytes
+        self._voters_at = voters_at
+        self.numbers = MessageNumbers()
+        self._transfers: dict[Any, Transfer] = {}
+        self._round_messages: dict[int, dict[str, Any]] = {}  # the appends built since `begin_round`
+        # The followers that have reported on this connection that they have caught up.
+        self._caught_up: set[Any] = set()
 
     def begin(self) -> None:
         self.numbers.begin()
@@ -220,7 +232,7 @@ class Replication:
                 "quiet": quiet,
             }
             if message["prev_index"] == 1:  # the follower's log may be empty, and the log need not list the voters
-                message["voters"] = list(self.voters_at(commit_index))
+                message["voters"] = list(self._voters_at(commit_index))
         return message
 
     def _send_snapshot(self, node: Any, *, term: int, heartbeat: bool, now: float) -> None:

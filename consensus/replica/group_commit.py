@@ -121,8 +121,8 @@ class GroupCommit:
     in_flight: dict[int, _InFlightEntry] = field(default_factory=dict)
     next_seq: int = 1
     unknown: dict[int, _UnknownEntry] = field(default_factory=dict)
-    _proposed_at: float = float("-inf")
-    _expire_at: float = float("inf")  # `expire` has nothing to do before this time
+    _proposed_at: float = field(init=False, default=float("-inf"))
+    _expire_at: float = field(init=False, default=float("inf"))  # `expire` has nothing to do before this time
 
     def add(self, call: Call) -> None:
         """Queue a call, or refuse it if the queue is full."""

@@ -24,10 +24,10 @@ class LeaseTracker:
     """The leader's record of when each session was last renewed."""
 
     lease_s: float
-    _term: int = 0
-    _checked_at: float = float("-inf")
+    _term: int = field(init=False, default=0)
+    _checked_at: float = field(init=False, default=float("-inf"))
     # By session: its number of renewals, and when the leader first saw that number.
-    _seen: dict[int, tuple[int, float]] = field(default_factory=dict)
+    _seen: dict[int, tuple[int, float]] = field(init=False, default_factory=dict)
 
     def overdue(self, term: int, open_sessions: Iterable[tuple[int, int]], now: float) -> list[int]:
         """Return the sessions whose lease has expired. Each is reported once per lease period until it is closed.

@@ -60,18 +60,28 @@ class _Identity:
     must_catch_up: bool
 
 
-@dataclass(eq=False)
 class Storage:
     """An opened data directory. The methods flush their change, or raise `DiskFull` and may then be retried."""
 
-    journal: Journal
-    snapshots: SnapshotStore
-    founding: Founding | None
-    _identity: _Identity
-    _disk: Disk
-    _reserve: Reserve
-    _cluster: str
-    _node: str
+    def __init__(
+        self,
+        journal: Journal,
+        snapshots: SnapshotStore,
+        founding: Founding | None,
+        identity: _Identity,
+        disk: Disk,
+        reserve: Reserve,
+        cluster: str,
+        node: str,
+    ) -> None:
+        self.journal = journal
+        self.snapshots = snapshots
+        self.founding = founding
+        self._identity = identity
+        self._disk = disk
+        self._reserve = reserve
+        self._cluster = cluster
+        self._node = node
 
     @property
     def founders(self) -> tuple[str, ...]:

@@ -261,15 +261,17 @@ class SnapshotFile:
             self._unpin(self.name)
 
 
-@dataclass(eq=False)
 class SnapshotReceiver:
     """Receives a snapshot in chunks. `offset` counts the bytes received, and survives a reconnect but not a restart."""
 
-    _disk: Disk
-    _file: TemporaryFile
-    wanted: tuple[int, int, int, bytes]  # index, term, size in bytes and SHA-256
-    _cluster: str
-    _install: Install
+    def __init__(
+        self, disk: Disk, file: TemporaryFile, wanted: tuple[int, int, int, bytes], cluster: str, install: Install
+    ) -> None:
+        self._disk = disk
+        self._file = file
+        self.wanted = wanted  # index, term, size in bytes and SHA-256
+        self._cluster = cluster
+        self._install = install
 
     @property
     def offset(self) -> int:

@@ -16,7 +16,7 @@ import os
 import selectors
 import socket
 from collections.abc import Callable, Container, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.listener import prepare
@@ -48,22 +48,29 @@ class RedialTimer:
         self.next_at = max(self.next_at, now if self.eager else now + DIAL_DELAY_S)
 
 
-@dataclass(eq=False)
 class Dialer:
     """Dials peers, with at most one attempt per peer at a time.
 
     When an attempt fails and the peer has no further address to try, `_on_failure(peer, reason)` is called.
     """
 
-    _own: str
-    _selector: selectors.BaseSelector
-    _resolver: Resolver
-    _identity: TlsIdentity | None
-    _on_failure: Callable[[str, str], None]
-    _timers: dict[str, RedialTimer] = field(default_factory=dict)
-    # For each peer, the addresses to try and their timeouts. The first is that of the attempt in progress.
-    _tries: dict[str, list[tuple[SocketAddress, float]]] = field(default_factory=dict)
-    open: dict[str, Connection] = field(default_factory=dict)  # the attempt in progress for each peer
+    def __init__(
+        self,
+        own: str,
+        selector: selectors.BaseSelector,
+        resolver: Resolver,
+        identity: TlsIdentity | None,
+        on_failure: Callable[[str, str], None],
+    ) -> None:
+        self._own = own
+        self._selector = selector
+        self._resolver = resolver
+        self._identity = identity
+        self._on_failure = on_failure
+        self._timers: dict[str, RedialTimer] = {}
+        # For each peer, the addresses to try and their timeouts. The first is that of the attempt in progress.
+        self._tries: dict[str, list[tuple[SocketAddress, float]]] = {}
+        self.open: dict[str, Connection] = {}  # the attempt in progress for each peer
 
     def dial(self, peer: str, now: float) -> None:
         """Dial `peer` from now on whenever there is no link to it. `start_due_attempts` makes the attempts."""

@@ -17,7 +17,7 @@ import socket
 import ssl
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from quorate.consensus.transport.certificates import describe_tls_error
 from quorate.consensus.transport.connection import Connection, ConnectionState
@@ -52,7 +52,6 @@ TLS_PREFIX = b"\x16\x03"  # the first bytes of a TLS handshake
 _log = logging.getLogger(__name__)
 
 
-@dataclass(eq=False)
 class LinkSetup:
     """Manages connections until they are linked. No method blocks.
 
@@ -60,15 +59,23 @@ class LinkSetup:
     handshakes, and `_tls` has its TLS contexts, or is `None` without TLS.
     """
 
-    _own: Identity
-    _listener: Listener
-    _selector: selectors.BaseSelector
-    _resolver: Resolver
-    _links: Mapping[str, Connection]
-    _buffer: memoryview
-    _tls: TlsIdentity | None
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        own: Identity,
+        listener: Listener,
+        selector: selectors.BaseSelector,
+        resolver: Resolver,
+        links: Mapping[str, Connection],
+        buffer: memoryview,
+        tls: TlsIdentity | None,
+    ) -> None:
+        self._own = own
+        self._listener = listener
+        self._selector = selector
+        self._resolver = resolver
+        self._links = links
+        self._buffer = buffer
+        self._tls = tls
         self.dialer = Dialer(self._own.node, self._selector, self._resolver, self._tls, self._log_unreachable)
         self._writer = FrameWriter()
         self._log_limit = LogLimiter()
@@ -202,7 +209,7 @@ class LinkSetup:
                     connection.state, connection.protocol = ConnectionState.WELCOMED, reply.protocol
                     self._send(connection, reply)
             case Welcome() if connection.is_outgoing:
-                answer = answer_welcome(message, self._own, connection.peer, _certificate_uris(connection))
+                answer = answer_welcome(message, self._own, connection.peer, _certificate_names(connection))
                 if isinstance(answer, Refusal):
                     self._refuse(connection, answer)
                 else:
@@ -217,7 +224,7 @@ class LinkSetup:
 
     def _answer_incoming(self, connection: Connection, hello: Hello) -> Welcome | Refusal:
         """Decide on a hello. If it is welcomed, drop any other handshake with the same peer."""
-        reply = answer_hello(hello, self._own, _certificate_uris(connection))
+        reply = answer_hello(hello, self._own, _certificate_names(connection))
         if isinstance(reply, Refusal):
             return reply
         peer = hello.own.node
@@ -331,7 +338,7 @@ class LinkSetup:
         self.dialer.release(connection)
 
 
-def _certificate_uris(connection: Connection) -> frozenset[str] | None:
+def _certificate_names(connection: Connection) -> frozenset[str] | None:
     """Return the names in the peer's certificate, or `None` without TLS."""
     cipher = connection.stream.cipher
     return None if cipher is None else cipher.certified()

@@ -66,9 +66,8 @@ class Resolver:
         try:
             threading.Thread(target=self._run, name="quorate-dns", daemon=True).start()
         except RuntimeError:
-            if (
-                not self._threads
-            ):  # otherwise the existing threads take the lookup, although the process is at its limit
+            # Otherwise the existing threads take the lookup, although the process is at its limit.
+            if not self._threads:
                 raise
         else:
             self._threads += 1

@@ -17,7 +17,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from quorate.executor.engine.outcome_tracker import WHY_STOPPED, OutcomeTracker
 from quorate.executor.handlers.declaration import Handler
@@ -40,16 +40,22 @@ def cleanup_s(grace_s: float) -> float:
     return min(CLEANUP_S_MAX, grace_s / 3)
 
 
-@dataclass(eq=False)
 class OwnerCommands:
     """Implements the commands. `grace_ends_at_s` is `None` until a shutdown starts."""
 
-    _scheduler: Scheduler
-    _outcomes: OutcomeTracker
-    _supervisor: RunnerSupervisor
-    _handlers: Mapping[str, Handler]
-    grace_ends_at_s: float | None = None
-    _interrupt_at_s: float = math.inf
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        outcomes: OutcomeTracker,
+        supervisor: RunnerSupervisor,
+        handlers: Mapping[str, Handler],
+    ) -> None:
+        self._scheduler = scheduler
+        self._outcomes = outcomes
+        self._supervisor = supervisor
+        self._handlers = handlers
+        self.grace_ends_at_s: float | None = None
+        self._interrupt_at_s = math.inf
 
     def stop(self, grace_s: float) -> None:
         """Start a graceful shutdown. Running tasks may finish within `grace_s`, and all others are returned."""

@@ -8,7 +8,6 @@ sees the capacity that the finished tasks have freed.
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass, field
 
 from quorate.executor.engine.callbacks import Callbacks, call_back
 from quorate.executor.engine.intake import Intake
@@ -20,7 +19,6 @@ from quorate.executor.scheduling.scheduler import Scheduler
 log = logging.getLogger(__name__)
 
 
-@dataclass(eq=False)
 class Reporter:
     """Publishes the capacity and calls the callbacks. Used only by the thread of the main loop.
 
@@ -28,13 +26,21 @@ class Reporter:
         accepted: Number of tasks that the main loop has taken from the intake since the last report.
     """
 
-    _scheduler: Scheduler
-    _outcomes: OutcomeTracker
-    _dispatch: MessageDispatch
-    _intake: Intake
-    _callbacks: Callbacks
-    accepted: int = 0
-    _snapshot: Snapshot = field(default_factory=Snapshot)
+    def __init__(
+        self,
+        scheduler: Scheduler,
+        outcomes: OutcomeTracker,
+        dispatch: MessageDispatch,
+        intake: Intake,
+        callbacks: Callbacks,
+    ) -> None:
+        self._scheduler = scheduler
+        self._outcomes = outcomes
+        self._dispatch = dispatch
+        self._intake = intake
+        self._callbacks = callbacks
+        self.accepted = 0
+        self._snapshot = Snapshot()
 
     def report(self, *, is_last: bool = False) -> None:
         """Make one report. `is_last` marks the executor's final report, which publishes a capacity of zero."""

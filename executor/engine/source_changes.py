@@ -17,7 +17,7 @@ It also watches the pools of a starting version, and reports to `SourceVersions`
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
@@ -35,7 +35,6 @@ from quorate.executor.values.task import Status
 SWEEP_S = 0.05  # interval between searches for queued tasks of removed handlers
 
 
-@dataclass(eq=False)
 class SourceChanges:
     """Applies changes of sources. Used only by the thread of the executor's main loop.
 
@@ -44,17 +43,26 @@ class SourceChanges:
         _is_up: Returns whether the executor has finished starting.
     """
 
-    _versions: SourceVersions
-    _table: HandlerTable
-    _scheduler: Scheduler
-    _outcomes: OutcomeTracker
-    _guarantee: Guarantee
-    _is_up: Callable[[], bool]
-    _unproven: frozenset[str] = frozenset()  # handlers that have yet to succeed in a new version
-    # For each starting version, the workers that could not start before it either, and so cause no rollback.
-    _starting: dict[Source, set[str]] = field(default_factory=dict)
-    _removed: set[str] = field(default_factory=set)  # names of removed handlers
-    _swept_at_s: float = 0.0  # when `_end_orphaned_tasks` last ran
+    def __init__(
+        self,
+        versions: SourceVersions,
+        table: HandlerTable,
+        scheduler: Scheduler,
+        outcomes: OutcomeTracker,
+        guarantee: Guarantee,
+        is_up: Callable[[], bool],
+    ) -> None:
+        self._versions = versions
+        self._table = table
+        self._scheduler = scheduler
+        self._outcomes = outcomes
+        self._guarantee = guarantee
+        self._is_up = is_up
+        self._unproven: frozenset[str] = frozenset()  # handlers that have yet to succeed in a new version
+        # For each starting version, the workers that could not start before it either, and so cause no rollback.
+        self._starting: dict[Source, set[str]] = {}
+        self._removed: set[str] = set()  # names of removed handlers
+        self._swept_at_s = 0.0  # when `_end_orphaned_tasks` last ran
 
     def add(self, source: Source, now: float, *, trial: bool = True) -> None:
         """Add a source, or a new version of one. With `trial`, the version is rolled back if its first runs fail."""

@@ -11,7 +11,6 @@ from __future__ import annotations
 import itertools
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import wait
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
@@ -28,7 +27,6 @@ from quorate.executor.values.task import Outcome, Status, Task
 POLL_S = 0.5
 
 
-@dataclass(eq=False)
 class SubmittedRuns:
     """Tracks the runs of submitted functions.
 
@@ -40,13 +38,19 @@ class SubmittedRuns:
         _cancel: `Executor.cancel`.
     """
 
-    _intake: Intake
-    _handlers: Mapping[str, Handler]
-    _guarantee: Guarantee
-    _add_handler: Callable[[SubmittedFunction], None]
-    _cancel: Callable[[int], bool]
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        intake: Intake,
+        handlers: Mapping[str, Handler],
+        guarantee: Guarantee,
+        add_handler: Callable[[SubmittedFunction], None],
+        cancel: Callable[[int], bool],
+    ) -> None:
+        self._intake = intake
+        self._handlers = handlers
+        self._guarantee = guarantee
+        self._add_handler = add_handler
+        self._cancel = cancel
         self._seqs = itertools.count(-1, -1)  # offered tasks use non-negative numbers
         self._functions: dict[Callable[..., Any], SubmittedFunction] = {}  # those registered with `_add_handler`
         self._futures: dict[int, tuple[TaskFuture, Task]] = {}  # the unfinished runs, by `seq`

@@ -52,7 +52,7 @@ class SilenceMachine(Fault):
     recovery_s: float = 3.0
     allowed_maintenance: tuple[Maintenance, ...] = ()
     is_one_machine: bool = True
-    _frozen: list[psutil.Process] = field(default_factory=list, compare=False)
+    _frozen: list[psutil.Process] = field(init=False, default_factory=list, compare=False)
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         _require_ready(sandbox)
@@ -87,7 +87,7 @@ class StartStrayNode(Fault):
     recovery_s: float = 5.0
     allowed_maintenance: tuple[Maintenance, ...] = ()
     is_one_machine: bool = True
-    _running: list[StrayNode] = field(default_factory=list, compare=False)
+    _running: list[StrayNode] = field(init=False, default_factory=list, compare=False)
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         _require_ready(sandbox)

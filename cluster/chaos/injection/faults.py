@@ -78,7 +78,7 @@ class SignalWorker(Fault):
 
     signum: signal.Signals
     recovery_s: float = 0.0
-    _signaled: list[psutil.Process] = field(default_factory=list, compare=False)
+    _signaled: list[psutil.Process] = field(init=False, default_factory=list, compare=False)
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         worker = sandbox.worker(names[0])

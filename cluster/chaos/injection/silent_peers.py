@@ -50,7 +50,7 @@ class SilenceBroker(FailOver):
 
     lasts_s: tuple[float, float] = (12.0, 18.0)
     allowed_maintenance: tuple[Maintenance, ...] = ()
-    _asked: list[str] = field(default_factory=list, compare=False)
+    _asked: list[str] = field(init=False, default_factory=list, compare=False)
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         for name in sandbox.names:
@@ -75,7 +75,7 @@ class SuspendClient(Fault):
 
     lasts_s: tuple[float, float] = (5.0, 8.0)
     allowed_maintenance: tuple[Maintenance, ...] = ()
-    _clients: list[tuple[subprocess.Popen[bytes], int]] = field(default_factory=list, compare=False)
+    _clients: list[tuple[subprocess.Popen[bytes], int]] = field(init=False, default_factory=list, compare=False)
 
     def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         _require_ready(sandbox, names[0])

@@ -7,7 +7,7 @@ later submits with the old name.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from quorate.cluster.node.limits.changes import OperatorChanges
 from quorate.cluster.node.limits.limit_commands import Verb
@@ -19,19 +19,26 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import HandlersView, RenameView, WaitingView
 
 
-@dataclass(eq=False)
 class MissingHandlers:
     """Finds and renames missing handlers. Thread-safe. `backlog` returns the latest count of the cluster's backlog."""
 
-    others: OtherNodes
-    changes: OperatorChanges
-    local_handlers: Collection[str]
-    rules: Callable[[], OperatorRules]
-    backlog: Callable[[], ClusterBacklog]
+    def __init__(
+        self,
+        others: OtherNodes,
+        changes: OperatorChanges,
+        local_handlers: Collection[str],
+        rules: Callable[[], OperatorRules],
+        backlog: Callable[[], ClusterBacklog],
+    ) -> None:
+        self._others = others
+        self._changes = changes
+        self._local_handlers = local_handlers
+        self._rules = rules
+        self._backlog = backlog
 
     def is_known(self, handler: str) -> bool:
         """Return whether this node or another one has the handler."""
-        return handler in self.local_handlers or self.others.directory().has(handler)
+        return handler in self._local_handlers or self._others.directory().has(handler)
 
     @property
     def counters(self) -> dict[str, int]:
@@ -46,21 +53,21 @@ class MissingHandlers:
             view,
             waiting=tuple(WaitingView(handler=name, tasks=count) for name, count in waiting.items()),
             is_all_waiting=is_complete,
-            renames=tuple(RenameView(**one._asdict()) for _, one in sorted(self.rules().renames.items())),
+            renames=tuple(RenameView(**one._asdict()) for _, one in sorted(self._rules().renames.items())),
         )
 
     def rename(self, old: str, new: str, *, who: str, timeout_s: float) -> None:
         """Rename a handler, or undo the rename if `new` is empty. Safe to repeat. Raises `Refused`, `Unavailable`."""
         if not new:
-            while (found := self.rules().renames.get(old)) is not None:  # concurrent renames can leave two
-                self.changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
+            while (found := self._rules().renames.get(old)) is not None:  # concurrent renames can leave two
+                self._changes.rename(Verb.UNRENAME, old, found.new, who=who, timeout_s=timeout_s)
             return
-        known = {*self.others.directory().handlers, *self.local_handlers}
-        if why := rename_refusal(self.rules().renames, old, new, known):
+        known = {*self._others.directory().handlers, *self._local_handlers}
+        if why := rename_refusal(self._rules().renames, old, new, known):
             raise Refused(why)
-        self.changes.rename(Verb.RENAME, old, new, who=who, timeout_s=timeout_s)
+        self._changes.rename(Verb.RENAME, old, new, who=who, timeout_s=timeout_s)
 
     def _waiting(self) -> tuple[dict[str, int], bool]:
         """Return the number of waiting tasks per missing handler, and whether all partitions were counted."""
-        backlog = self.backlog()
+        backlog = self._backlog()
         return {name: count for name, count in backlog.missing.items() if not self.is_known(name)}, backlog.is_complete

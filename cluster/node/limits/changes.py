@@ -13,7 +13,6 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 
 from quorate.cluster.clocks import polling, wall_clock_ms
 from quorate.cluster.node.limits import limit_pauses
@@ -51,7 +50,6 @@ def ledger_errors(check_command: str) -> Iterator[None]:
         ) from error
 
 
-@dataclass(eq=False)
 class OperatorChanges:
     """Applies operators' changes. Thread-safe.
 
@@ -60,16 +58,24 @@ class OperatorChanges:
     The parameter `who` of the methods names the operator. `rate_ms` reads the rate clock, which times the `pauses`.
     """
 
-    ledger: KeyService
-    limits: LimitsInForce
-    others: OtherNodes
-    pauses: LimitPauses
-    rate_ms: Callable[[], int]
+    def __init__(
+        self,
+        ledger: KeyService,
+        limits: LimitsInForce,
+        others: OtherNodes,
+        pauses: LimitPauses,
+        rate_ms: Callable[[], int],
+    ) -> None:
+        self._ledger = ledger
+        self._limits = limits
+        self._others = others
+        self._pauses = pauses
+        self._rate_ms = rate_ms
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until a quorum responds and the local replica has all earlier changes."""
         try:
-            self.ledger.barrier(timeout_s=timeout_s)
+            self._ledger.barrier(timeout_s=timeout_s)
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable("nothing was changed: a quorum of the voters did not respond in time") from error
 
@@ -83,23 +89,23 @@ class OperatorChanges:
             elif verb == Verb.PAUSE:
                 self.pause_limit(subject, None, who=who, timeout_s=timeout_s)
             else:
-                fields = limit_pauses.resume(subject, self.rate_ms())
-                if not self.pauses.is_unused:  # otherwise the command would only shut out older nodes
-                    self.ledger.command(fields, timeout_s=timeout_s)
+                fields = limit_pauses.resume(subject, self._rate_ms())
+                if not self._pauses.is_unused:  # otherwise the command would only shut out older nodes
+                    self._ledger.command(fields, timeout_s=timeout_s)
                     _log.info("limit_resumed who=%s subject=%s", who or "unknown", subject)
 
     def pause_limit(self, subject: str, for_s: float | None, *, who: str, timeout_s: float) -> None:
         """Pause a named limit for a given time, or until it is resumed. Return when that applies on this node."""
         with ledger_errors("quorate limit list"):
-            fields = limit_pauses.pause(subject, for_s, who or "unknown", self.rate_ms())
-            if self.pauses.is_unused:
+            fields = limit_pauses.pause(subject, for_s, who or "unknown", self._rate_ms())
+            if self._pauses.is_unused:
                 self._await_upgrade(f"pause {subject}", "0.5", timeout_s)
-            self.ledger.command(fields, timeout_s=timeout_s)
+            self._ledger.command(fields, timeout_s=timeout_s)
         _log.info("limit_paused who=%s subject=%s for_s=%s", who or "unknown", subject, for_s)
 
     def paused_limits(self) -> tuple[ChangeView, ...]:
         """Return the pauses of named limits that are in force."""
-        return self.pauses.views(self.rate_ms(), wall_clock_ms())
+        return self._pauses.views(self._rate_ms(), wall_clock_ms())
 
     def rename(self, verb: Verb, old: str, new: str, *, who: str, timeout_s: float) -> None:
         """Add (RENAME) or remove (UNRENAME) the rule that handler `old` is now called `new`.
@@ -115,10 +121,10 @@ class OperatorChanges:
         deadline = time.monotonic() + timeout_s
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
-        if change.is_added_in_0_4 and not self.limits.table.state.needs_0_4:
+        if change.is_added_in_0_4 and not self._limits.table.state.needs_0_4:
             self._await_upgrade(" ".join(change.words()), "0.4", timeout_s)
-        change_number, changed_at_ms = self.ledger.command(command(change), timeout_s=timeout_s)
-        self.limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
+        change_number, changed_at_ms = self._ledger.command(command(change), timeout_s=timeout_s)
+        self._limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         # A purge covers the tasks submitted up to and including its millisecond. Wait until that has passed, so that
         # the caller's next submit is not purged too.
         while change.verb is Verb.PURGE and time.time() * 1000 < changed_at_ms + 1 and time.monotonic() < deadline:
@@ -127,7 +133,7 @@ class OperatorChanges:
     def _await_upgrade(self, action: str, release: str, timeout_s: float) -> None:
         """Raise `Refused` if an older node may still be running after a short wait."""
         for _ in polling(min(UPGRADE_WAIT_S, timeout_s / 2), 0.02):
-            if not (nodes := ", ".join(self.others.older_than(release))):
+            if not (nodes := ", ".join(self._others.older_than(release))):
                 return
         raise Refused(
             f"`{action}` needs version {release} on every node, but {nodes} is older or unreachable: finish the upgrade first"
@@ -135,9 +141,9 @@ class OperatorChanges:
 
     def _check_drain(self, node: str) -> None:
         """Raise `Refused` if `node` may not be drained, that is, paused."""
-        ledger = self.ledger
+        ledger = self._ledger
         connected = ledger.linked() | {ledger.statistics().node}  # including this node
-        drained = drained_nodes(self.limits.state())
+        drained = drained_nodes(self._limits.state())
         if why := drain_refusal(node, known=ledger.nodes(), linked=connected, drained=drained):
             raise Refused(why)
 
@@ -146,7 +152,7 @@ class OperatorChanges:
         if len(value) > UNIQUE_CHARACTERS_MAX:
             return 0  # a submit with such a long value is refused, so no task has it
         with ledger_errors("quorate unique free"):
-            answer = self.ledger.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
+            answer = self._ledger.unbind(UNIQUE_VALUE + value, timeout_s=timeout_s)
         if answer.key is None:
             return 0
         if not answer.is_free:
@@ -170,18 +176,18 @@ class OperatorChanges:
         """
         deadline = time.monotonic() + timeout_s
         try:
-            self.ledger.barrier(timeout_s=timeout_s)
-            found = next((known for known in self.ledger.sessions() if known.number == session), None)
+            self._ledger.barrier(timeout_s=timeout_s)
+            found = next((known for known in self._ledger.sessions() if known.number == session), None)
             if found is None or not found.open:
                 return
             if found.node != node:
                 raise Refused(f"session {session} belongs to {found.node}, not to {node}")
-            if node not in self.ledger.away():  # the voters that this node is not connected to
+            if node not in self._ledger.away():  # the voters that this node is not connected to
                 raise Refused(f"cannot close the session: {node} is still connected")
             if not is_refused(node):  # attempts a TCP connection
                 raise Refused(
                     f"cannot close the session: {node} does not refuse connections, so it may still be running"
                 )
-            self.ledger.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
+            self._ledger.close_session(session, timeout_s=max(0.0, deadline - time.monotonic()))
         except (ConsensusError, TimeoutError) as error:
             raise Unavailable(f"session {session} of {node} may still be open: {error}") from error

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
 from typing import Any
 
 from quorate.cluster.clocks import wall_clock_ms
@@ -19,39 +18,46 @@ HANDLERS_MAX = 200  # reported by name; each costs a metrics system about forty 
 OTHERS = "(others)"
 
 
-@dataclass(eq=False)
 class NodeRuns:
     """Builds the `RunsView`.
 
     `submitted`, `retried` and `dead` (dead-lettered) return task counts by handler since the node started.
     """
 
-    node: str
-    executor: Executor
-    submitted: Callable[[], Mapping[str, int]]
-    retried: Callable[[], Mapping[str, int]]
-    dead: Callable[[], Mapping[str, int]]
-    _history: RunHistory = field(default_factory=RunHistory)
+    def __init__(
+        self,
+        node: str,
+        executor: Executor,
+        submitted: Callable[[], Mapping[str, int]],
+        retried: Callable[[], Mapping[str, int]],
+        dead: Callable[[], Mapping[str, int]],
+    ) -> None:
+        self._node = node
+        self._executor = executor
+        self._submitted = submitted
+        self._retried = retried
+        self._dead = dead
+        self._history = RunHistory()
 
     def sample(self) -> None:
         """Sample the totals if that is due. One thread calls this about once a second."""
         now_ms = wall_clock_ms()
         if self._history.is_due(now_ms):
-            self._history.update(RunTotals.of(self.executor.runs().values()), now_ms)
+            self._history.update(RunTotals.of(self._executor.runs().values()), now_ms)
 
     def view(self, after_ms: int) -> RunsView:
         """Return the totals by handler, and the counts for each short period of time that began after `after_ms`."""
-        runs = self.executor.runs()
+        runs = self._executor.runs()
         periods = self._history.periods(RunTotals.of(runs.values()), after_ms)
         return RunsView(
-            node=self.node,
+            node=self._node,
             handlers=self._by_handler(runs),
             periods=tuple(PeriodView(begin_ms=begin_ms, **_view_fields(one)) for begin_ms, one in periods),
         )
 
     def _by_handler(self, runs: Mapping[str, HandlerRuns]) -> tuple[HandlerRunsView, ...]:
         """Return the busiest handlers individually, and all others in one entry."""
-        submitted, retried, dead = self.submitted(), self.retried(), self.dead()
+        submitted, retried, dead = self._submitted(), self._retried(), self._dead()
         activity: Counter[str] = Counter({name: one.started for name, one in runs.items()})
         for counts in (submitted, retried, dead):
             activity.update(counts)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import fields, replace
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
@@ -62,7 +62,6 @@ class Counted(Protocol):
     def counters(self) -> Mapping[str, int]: ...
 
 
-@dataclass(eq=False)
 class NodeViews:
     """Builds the views.
 
@@ -77,28 +76,39 @@ class NodeViews:
         loss: Returns the record of a lost ledger that the current one replaced, if any.
     """
 
-    context: NodeContext
-    flow: FlowThread
-    submits: Submits
-    why_not_ready: Callable[[], str]
-    counted: Sequence[Counted]
-    drain: Drain
-    problems: Callable[[], Sequence[ProblemView]]
-    loss: Callable[[], LedgerLoss | None]
-    _started_at: float = field(default_factory=time.monotonic)
+    def __init__(
+        self,
+        context: NodeContext,
+        flow: FlowThread,
+        submits: Submits,
+        why_not_ready: Callable[[], str],
+        counted: Sequence[Counted],
+        drain: Drain,
+        problems: Callable[[], Sequence[ProblemView]],
+        loss: Callable[[], LedgerLoss | None],
+    ) -> None:
+        self._context = context
+        self._flow = flow
+        self._submits = submits
+        self._why_not_ready = why_not_ready
+        self._counted = counted
+        self._drain = drain
+        self._problems = problems
+        self._loss = loss
+        self._started_at = time.monotonic()
 
     def node(self) -> NodeView:
         """Describe this node: its readiness, Raft state, lanes, peers and counters."""
-        ledger_stats = self.context.ledger.statistics()
-        executor_stats = self.context.executor.statistics()
-        peer_statuses = {peer: decode_news(status) for peer, (_, status) in self.context.ledger.peer_status().items()}
-        settings = self.context.settings
-        certificate_expiry = self.context.ledger.certificate_ends
-        why_not_ready = self.why_not_ready()
+        ledger_stats = self._context.ledger.statistics()
+        executor_stats = self._context.executor.statistics()
+        peer_statuses = {peer: decode_news(status) for peer, (_, status) in self._context.ledger.peer_status().items()}
+        settings = self._context.settings
+        certificate_expiry = self._context.ledger.certificate_ends
+        why_not_ready = self._why_not_ready()
         if not why_not_ready and not ledger_stats.ready:
             has_leader = ledger_stats.leader is not None
             why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
-        sources = self.context.executor.sources()
+        sources = self._context.executor.sources()
         peers = []
         for peer in ledger_stats.peers:
             status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
@@ -120,14 +130,14 @@ class NodeViews:
             state_hash=ledger_stats.state_hash,
             kafka=settings.kafka,
             worker_pids=executor_stats.workers,
-            handlers=tuple(sorted(self.context.executor.handlers)),
+            handlers=tuple(sorted(self._context.executor.handlers)),
             lanes=self._lanes(executor_stats),
             peers=tuple(peers),
             counters={
-                **{name: count for part in self.counted for name, count in part.counters.items()},
+                **{name: count for part in self._counted for name, count in part.counters.items()},
                 "uptime_s": int(time.monotonic() - self._started_at),
-                "index_bytes": self.flow.summary.index_bytes,
-                "cached_bytes": self.flow.summary.cached_bytes,
+                "index_bytes": self._flow.summary.index_bytes,
+                "cached_bytes": self._flow.summary.cached_bytes,
                 "in_doubt": ledger_stats.in_doubt_count,
                 "double_effects": ledger_stats.double_effect_count,
                 "ledger_entries": ledger_stats.log_length,
@@ -135,25 +145,25 @@ class NodeViews:
                 "ledger_flush_us": int(ledger_stats.flush_s * 1_000_000),
             },
             certificate_ends=None if certificate_expiry is None else certificate_expiry.isoformat(),
-            drain=self.drain.state.value,
+            drain=self._drain.state.value,
             ledger_lost_ms=self._recent_loss_ms(),
-            problems=(*_ledger_problems(self.context.ledger), *self.problems()),
+            problems=(*_ledger_problems(self._context.ledger), *self._problems()),
             start_errors=tuple(f"{each.source.name}: {error}" for each in sources for error in each.start_errors),
             disconnected_handlers=tuple(name for each in sources if each.is_disconnected for name in each.handlers),
         )
 
     def _recent_loss_ms(self) -> int:
         """Return when a lost ledger was replaced, or 0 unless that was within `LOSS_REPORTED_S`."""
-        loss = self.loss()
+        loss = self._loss()
         return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
         """Inspect this node's machine. `sources` are its handler sources."""
-        adjustments = dict(self.context.executor.statistics().adjustments)
+        adjustments = dict(self._context.executor.statistics().adjustments)
         machine = inspect_machine(
-            self.context.settings,
-            nodes=len(self.context.ledger.members()),
-            certificate_ends=self.context.ledger.certificate_ends,
+            self._context.settings,
+            nodes=len(self._context.ledger.members()),
+            certificate_ends=self._context.ledger.certificate_ends,
             sources=[f"{one.name} ({one.state}): {one.why}" for one in sources if one.state in BROKEN_STATES],
             timeout_s=timeout_s,
             is_running=True,
@@ -162,11 +172,11 @@ class NodeViews:
 
     def members(self) -> list[MemberView]:
         """List the nodes that vote in Raft, and the connected non-voting nodes."""
-        ledger_stats = self.context.ledger.statistics()
+        ledger_stats = self._context.ledger.statistics()
         voters = ledger_stats.members
-        drained = drained_nodes(self.context.limits.state())
+        drained = drained_nodes(self._context.limits.state())
         # The ledger still lists a removed node for a few seconds, so show non-voting nodes only while connected.
-        connected = self.context.ledger.linked() | {ledger_stats.node}
+        connected = self._context.ledger.linked() | {ledger_stats.node}
         return [
             MemberView(
                 node=node,
@@ -175,17 +185,17 @@ class NodeViews:
                 without_vote=node not in voters,
                 drained=node in drained,
             )
-            for node in self.context.ledger.nodes()
+            for node in self._context.ledger.nodes()
             if node in voters or node in connected
         ]
 
     def lanes(self, *, with_reasons: bool) -> LanesView:
         """Describe this node's lanes and the cluster's backlog. `with_reasons` adds recent scheduling decisions."""
-        executor_stats = self.context.executor.statistics()
-        paused = self.context.limits.state().paused_names(Kind.LANE)
-        backlogs = [(lane, self.submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
+        executor_stats = self._context.executor.statistics()
+        paused = self._context.limits.state().paused_names(Kind.LANE)
+        backlogs = [(lane, self._submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
         return LanesView(
-            node=self.context.settings.name,
+            node=self._context.settings.name,
             lanes=self._lanes(executor_stats),
             runners=tuple(_view(RunnerView, runner, form=runner.form.value) for runner in executor_stats.runners),
             backlog=tuple(
@@ -200,9 +210,9 @@ class NodeViews:
             ),
             reasons=self._reasons() if with_reasons else (),
             longest=tuple(
-                _view(RunningView, one, lane=one.lane.value) for one in self.context.executor.longest(RUNNING_MAX)
+                _view(RunningView, one, lane=one.lane.value) for one in self._context.executor.longest(RUNNING_MAX)
             ),
-            backlog_ms=self.submits.cluster_backlog().complete_ms,
+            backlog_ms=self._submits.cluster_backlog().complete_ms,
         )
 
     def labels(self) -> list[LabelView]:
@@ -211,7 +221,7 @@ class NodeViews:
         Each node measures its own labels. Nodes can disagree, so `LabelView.routes` says whether the cluster actually
         sends the tasks to the label's lane.
         """
-        rows = self.context.labels.table.rows
+        rows = self._context.labels.table.rows
         in_use = {(label.handler, label.kind): label.lane for label in routing_labels(rows)}
         return [
             _view(
@@ -225,18 +235,18 @@ class NodeViews:
         ]
 
     def limits(self, tenants: Collection[str]) -> LimitsView:
-        context, now_ms = self.context, int(1000 * time.time())
+        context, now_ms = self._context, int(1000 * time.time())
         handlers, others = context.executor.handlers, context.others.directory()
         named = named_limits(handlers, others, context.limits.rules(), context.permits, now_ms, tenants)
         return limits_view(context.limits.state(), named)
 
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
         """Describe each lane. Its waiting tasks are those in the index plus those queued in the executor."""
-        paused = self.context.limits.state().paused_names(Kind.HANDLER)
-        undeployed = self.submits.cluster_backlog().missing  # handlers that no node has
+        paused = self._context.limits.state().paused_names(Kind.HANDLER)
+        undeployed = self._submits.cluster_backlog().missing  # handlers that no node has
         runnable_queues = [
-            (self.context.labels.lane_for(queue.handler, queue.kind), queue)
-            for queue in self.flow.summary.counts
+            (self._context.labels.lane_for(queue.handler, queue.kind), queue)
+            for queue in self._flow.summary.counts
             if queue.waiting and queue.handler not in paused and queue.handler not in undeployed
         ]
         views = []
@@ -256,7 +266,7 @@ class NodeViews:
         offset_s = time.time() - time.monotonic()
         return tuple(
             _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))
-            for one in list(self.context.executor.reasons())[-REASONS_MAX:]
+            for one in list(self._context.executor.reasons())[-REASONS_MAX:]
         )
 
 

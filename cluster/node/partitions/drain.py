@@ -10,7 +10,6 @@ non-voting nodes to run.
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
 
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
@@ -24,7 +23,6 @@ HAND_OVER_S = 1.0  # the timeout of each attempt to transfer leadership
 _log = logging.getLogger(__name__)
 
 
-@dataclass(eq=False)
 class Drain:
     """Starts and ends the drain of this node.
 
@@ -34,28 +32,29 @@ class Drain:
         keeper: Acquires and hands over this node's partitions.
     """
 
-    context: NodeContext
-    flow: FlowThread
-    keeper: PartitionKeeper
-    _is_drained: bool = False
+    def __init__(self, context: NodeContext, flow: FlowThread, keeper: PartitionKeeper) -> None:
+        self._context = context
+        self._flow = flow
+        self._keeper = keeper
+        self._is_drained = False
 
     @property
     def state(self) -> DrainState:
         """The progress of the drain. It is done when no handover of a partition is pending and no task is in flight."""
         if not self._is_drained:
             return DrainState.NONE
-        is_done = self.keeper.has_drained and not self.flow.keys_in_flight(1)
+        is_done = self._keeper.has_drained and not self._flow.keys_in_flight(1)
         return DrainState.DONE if is_done else DrainState.UNDER_WAY
 
     def apply(self) -> None:
         """Apply the operators' drain setting. Call this about once per second, and whenever the setting changes."""
-        drained = drained_nodes(self.context.limits.state())
-        is_drained = self.context.settings.listen in drained
-        self.flow.is_drained = is_drained
-        self.context.executor.is_drained = is_drained
-        self.keeper.set_drained(is_drained)
+        drained = drained_nodes(self._context.limits.state())
+        is_drained = self._context.settings.listen in drained
+        self._flow.is_drained = is_drained
+        self._context.executor.is_drained = is_drained
+        self._keeper.set_drained(is_drained)
         if is_drained:
-            self.context.executor.return_queued(lanes=tuple(Lane))
+            self._context.executor.return_queued(lanes=tuple(Lane))
             self._hand_over_leadership(drained)
         if is_drained != self._is_drained:
             self._is_drained = is_drained
@@ -63,9 +62,9 @@ class Drain:
 
     def _hand_over_leadership(self, drained: frozenset[str]) -> None:
         """Transfer leadership to a voter that is not drained. If there is none, this node stays the leader."""
-        if self.context.ledger.statistics().is_leader:
-            voters = set(self.context.ledger.members())
-            connected = self.context.ledger.linked()
+        if self._context.ledger.statistics().is_leader:
+            voters = set(self._context.ledger.members())
+            connected = self._context.ledger.linked()
             for successor in sorted((voters & connected) - drained):
-                if self.context.ledger.hand_over(successor, timeout_s=HAND_OVER_S):
+                if self._context.ledger.hand_over(successor, timeout_s=HAND_OVER_S):
                     return

@@ -17,7 +17,6 @@ import logging
 import threading
 import time
 from concurrent.futures import Future
-from dataclasses import dataclass
 from itertools import islice
 from typing import Any
 
@@ -46,7 +45,6 @@ BATCH_MAX = 500  # the maximum number of schedules decided, and of firings store
 log = logging.getLogger(__name__)
 
 
-@dataclass(eq=False)
 class ScheduleRunner:
     """The `schedules` thread.
 
@@ -54,36 +52,44 @@ class ScheduleRunner:
     encodes tasks. `producer` must use `acks=all`. `failed` is called with the exception if the thread dies.
     """
 
-    node: str
-    table: SchedulesTable
-    has_changed: threading.Event
-    ledger: KeyService
-    submits: Submits
-    producer: TaskProducer
-    failed: Failed
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        node: str,
+        table: SchedulesTable,
+        has_changed: threading.Event,
+        ledger: KeyService,
+        submits: Submits,
+        producer: TaskProducer,
+        failed: Failed,
+    ) -> None:
+        self._node = node
+        self._table = table
+        self._has_changed = has_changed
+        self._ledger = ledger
+        self._submits = submits
+        self._producer = producer
+        self._failed = failed
         self._agenda: Agenda | None = None  # the schedules by next due time; only while this node leads
         self._backoffs: dict[str, tuple[float, str]] = {}  # by schedule name: monotonic retry time, and reason
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
-        self._thread = OnDemandThread("schedules", self._run, self.failed)
+        self._thread = OnDemandThread("schedules", self._run, self._failed)
         self.start = self._thread.start
         self._is_needed = False  # becomes true once there is a schedule, and stays true
 
     def start_if_needed(self) -> None:
         """Start the thread when the cluster gets its first schedule. Call this periodically."""
-        if not self._is_needed and self.table.states():
+        if not self._is_needed and self._table.states():
             self._is_needed = True
             self.start()
 
     def stop(self, timeout_s: float = TIMEOUT_S) -> None:
         self._thread.stopping.set()
-        self.has_changed.set()
+        self._has_changed.set()
         self._thread.stop(timeout_s)
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
-            self.has_changed.wait(self._wait_s())
+            self._has_changed.wait(self._wait_s())
             try:
                 self._step()
             except (Unavailable, ConsensusError, TimeoutError) as error:
@@ -96,14 +102,14 @@ class ScheduleRunner:
 
     def _step(self) -> None:
         """On the leader, record the due firings and store the tasks of the open ones. Other nodes do nothing."""
-        if self.ledger.leader() != self.node:
+        if self._ledger.leader() != self._node:
             self._agenda = None
-            self.has_changed.clear()
+            self._has_changed.clear()
             return
         if self._agenda is None:
-            self.ledger.barrier(timeout_s=TIMEOUT_S)  # so that the local replica has all earlier decisions
+            self._ledger.barrier(timeout_s=TIMEOUT_S)  # so that the local replica has all earlier decisions
             self._agenda = Agenda()
-            self.has_changed.set()
+            self._has_changed.set()
         self._update_agenda(self._agenda)
         now_ms = wall_clock_ms()
         due = self._agenda.due(now_ms, BATCH_MAX)
@@ -114,11 +120,11 @@ class ScheduleRunner:
 
     def _update_agenda(self, agenda: Agenda) -> None:
         """If the table has changed, update the due times, and log the schedules that have become unreadable."""
-        if not self.has_changed.is_set():
+        if not self._has_changed.is_set():
             return
-        self.has_changed.clear()
+        self._has_changed.clear()
         known = set(agenda.unreadable)
-        agenda.follow(self.table.states())
+        agenda.follow(self._table.states())
         for name in agenda.unreadable.keys() - known:
             log.error("schedule_unreadable name=%s why=%s", name, agenda.unreadable[name])
 
@@ -127,18 +133,18 @@ class ScheduleRunner:
         decided: list[tuple[ScheduleState, Decision]] = []
         count = 0
         for state, times, _ in due:
-            decision = decide(state, times, now_ms, self.ledger.is_executed)
+            decision = decide(state, times, now_ms, self._ledger.is_executed)
             if decision is not None:
                 decided.append((state, decision))
                 count += len(decision.times)
             if count >= BATCH_MAX:
                 break
-        new_keys = iter(self.submits.issue_keys(count, TIMEOUT_S))
+        new_keys = iter(self._submits.issue_keys(count, TIMEOUT_S))
         proposals: list[tuple[str, Decision, Future[Any]]] = []
         for state, decision in decided:
             firings = [Firing(time_ms, next(new_keys)) for time_ms in decision.times]
             command = fire(state, decision.through_ms, firings, decision.skipped)
-            future = self.ledger.command_future(command, timeout_s=TIMEOUT_S)
+            future = self._ledger.command_future(command, timeout_s=TIMEOUT_S)
             proposals.append((state.schedule.name, decision, future))
         accepted = [self._await_proposal(*proposal) for proposal in proposals]
         if not all(accepted):
@@ -175,11 +181,11 @@ class ScheduleRunner:
         records: dict[int, tuple[str, bytes]] = {}
         names: dict[int, str] = {}
         for name in agenda.open:
-            state = self.table.get(name)
+            state = self._table.get(name)
             not_before, _ = self._backoffs.get(name, (0.0, ""))
             if state is None or not_before > now:
                 continue
-            for firing in islice(storable(state, self.ledger.is_executed), BATCH_MAX - len(records)):
+            for firing in islice(storable(state, self._ledger.is_executed), BATCH_MAX - len(records)):
                 prepared = self._prepare(state, firing)
                 if prepared is None:
                     break
@@ -187,9 +193,9 @@ class ScheduleRunner:
         if not records:
             return
         errors = store_confirmed(
-            self.producer,
+            self._producer,
             records,
-            lambda key: self.ledger.command_future(confirm(names[key], [key]), timeout_s=CONFIRM_S),
+            lambda key: self._ledger.command_future(confirm(names[key], [key]), timeout_s=CONFIRM_S),
             timeout_s=TIMEOUT_S,
         )
         for name, why in {names[key]: why for key, why in errors.items()}.items():
@@ -199,7 +205,7 @@ class ScheduleRunner:
         """Return a firing's topic and record. On an error, back off from the schedule and return None."""
         name = state.schedule.name
         try:
-            prepared = self.submits.prepare(task_of(state, firing, wall_clock_ms()))
+            prepared = self._submits.prepare(task_of(state, firing, wall_clock_ms()))
         except (PayloadError, ScheduleError) as error:
             self._back_off(name, str(error), BACKOFF_MAX_S)
             return None

@@ -7,7 +7,6 @@ import threading
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Container, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -37,22 +36,29 @@ WRITING_MAX = 20_000  # the joins that are kept for repeated requests; without i
 WriteName = tuple[int, int]  # a task's key and a revision
 
 
-@dataclass(eq=False)
 class DebouncedSubmits:
     """Thread-safe. `producer` must use `acks=all`.
 
     `cancelling` returns the keys with a pending cancellation, and `rules` the operators' rules, such as purges.
     """
 
-    prefix: str
-    ledger: KeyService
-    producer: TaskProducer
-    bursts: BurstTable
-    others: OtherNodes
-    cancelling: Callable[[], Container[int]]
-    rules: Callable[[], OperatorRules]
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        prefix: str,
+        ledger: KeyService,
+        producer: TaskProducer,
+        bursts: BurstTable,
+        others: OtherNodes,
+        cancelling: Callable[[], Container[int]],
+        rules: Callable[[], OperatorRules],
+    ) -> None:
+        self._prefix = prefix
+        self._ledger = ledger
+        self._producer = producer
+        self._bursts = bursts
+        self._others = others
+        self._cancelling = cancelling
+        self._rules = rules
         # By submit key, oldest first: the submit's join, and the name of the write that covers it.
         self._writing: OrderedDict[int, tuple[Joined, WriteName]] = OrderedDict()
         self._lock = threading.Lock()
@@ -60,7 +66,7 @@ class DebouncedSubmits:
     def store(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         """Return an answer for each submit. `deadline` is a time on the monotonic clock."""
         # After its first use, the table keeps older nodes from connecting.
-        if self.bursts.is_unused and (older := self.others.older_than("0.4")):
+        if self._bursts.is_unused and (older := self._others.older_than("0.4")):
             error = f"{DEBOUNCING_NEEDS_UPGRADE}: upgrade or start {', '.join(older)}"
             return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
         steps = store_debounced([self._continued(submit) for submit in submits], _now_ms, self._is_doomed)
@@ -69,23 +75,23 @@ class DebouncedSubmits:
     def _continued(self, submit: Debounced) -> Debounced:
         """Add the join of an earlier request for this submit, if its write can still be joined."""
         joined, name = self._writing.get(submit.task.key, (None, None))
-        return submit._replace(earlier=joined) if name in self.producer.in_flight else submit
+        return submit._replace(earlier=joined) if name in self._producer.in_flight else submit
 
     def _is_doomed(self, submit: Debounced, joined: Joined) -> bool:
-        return is_doomed(submit, joined, self.cancelling(), self.rules())
+        return is_doomed(submit, joined, self._cancelling(), self._rules())
 
     def _perform(self, step: Command | Write, timeout_s: float) -> Any:
         if isinstance(step, Command):
             try:
-                return self.ledger.command(step.fields, timeout_s=timeout_s)
+                return self._ledger.command(step.fields, timeout_s=timeout_s)
             except (ConsensusError, TimeoutError) as error:
-                raise LedgerFailed(why_ledger_failed(self.ledger, error)) from error
+                raise LedgerFailed(why_ledger_failed(self._ledger, error)) from error
         return self._write(step, timeout_s)
 
     def _write(self, step: Write, timeout_s: float) -> list[str | None]:
         now_ms = _now_ms()
         records = [
-            (delay_topic(self.prefix, tier_s(record.due_ms - now_ms)), encode_key(key), encode_delayed(record))
+            (delay_topic(self._prefix, tier_s(record.due_ms - now_ms)), encode_key(key), encode_delayed(record))
             for key, record in step.records
         ]
         names = [(last.key, last.revision) for *_, (_, last) in step.covered]
@@ -94,10 +100,10 @@ class DebouncedSubmits:
                 self._writing.update((key, (joined, name)) for key, joined in covered if key)
             while len(self._writing) > WRITING_MAX:
                 self._writing.popitem(last=False)
-        reasons = self.producer.produce_many(records, timeout_s=timeout_s, names=names)
+        reasons = self._producer.produce_many(records, timeout_s=timeout_s, names=names)
         with self._lock:
             for name, covered in zip(names, step.covered, strict=True):
-                for key, _ in () if name in self.producer.in_flight else covered:
+                for key, _ in () if name in self._producer.in_flight else covered:
                     self._writing.pop(key, None)
         return reasons
 

@@ -6,7 +6,7 @@ The node and `quorate.testing` both use it.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from operator import attrgetter
 
 from quorate.cluster.node.limits.operator_rules import OperatorRules
@@ -26,7 +26,6 @@ from quorate.executor.internal_api import NAME_CHARS_MAX, CallShape, model_refus
 _handler_and_module = attrgetter("handler", "module")
 
 
-@dataclass(eq=False)
 class KnownHandlers:
     """The handlers of this node and of the others. Thread-safe.
 
@@ -39,19 +38,27 @@ class KnownHandlers:
         guarantee: The cluster's default guarantee.
     """
 
-    handlers: Mapping[str, Handler]
-    directory: Callable[[], HandlerDirectory]
-    rules: Callable[[], OperatorRules]
-    absent: Callable[[], Collection[str]]
-    guarantee: Guarantee
+    def __init__(
+        self,
+        handlers: Mapping[str, Handler],
+        directory: Callable[[], HandlerDirectory],
+        rules: Callable[[], OperatorRules],
+        absent: Callable[[], Collection[str]],
+        guarantee: Guarantee,
+    ) -> None:
+        self._handlers = handlers
+        self._directory = directory
+        self._rules = rules
+        self._absent = absent
+        self._guarantee = guarantee
 
     def resolve_rename(self, handler: str) -> str:
         """Return the handler's new name if it was renamed and no node has the old one, and else its own name."""
-        rename = self.rules().new_name(handler, lambda name: name in self.handlers or self.directory().has(name))
+        rename = self._rules().new_name(handler, lambda name: name in self._handlers or self._directory().has(name))
         return handler if rename is None else rename.new
 
     def renamed(self, tasks: Sequence[NewTask]) -> Sequence[NewTask]:
-        if not self.rules().renames:
+        if not self._rules().renames:
             return tasks
         if isinstance(tasks, SimilarTasks):
             return replace(tasks, shared=self.renamed([tasks.shared])[0])
@@ -65,10 +72,10 @@ class KnownHandlers:
         """Refuse an unknown handler or priority. With `awaits_handler`, any name that a handler may have is known."""
         if awaits_handler and 0 < len(handler) <= NAME_CHARS_MAX:
             return refuse_names(handler, priority, [handler])
-        if handler in self.handlers and priority in PRIORITIES:
+        if handler in self._handlers and priority in PRIORITIES:
             return None
-        others = self.directory()
-        return refuse_names(handler, priority, {*self.handlers, *self.absent(), *others.handlers, *others.absent})
+        others = self._directory()
+        return refuse_names(handler, priority, {*self._handlers, *self._absent(), *others.handlers, *others.absent})
 
     def options_or_refusal(
         self,
@@ -86,7 +93,7 @@ class KnownHandlers:
         if reason := call_refusal(handler, self.versions(handler), call, unsure):
             return Submitted(key=0, error=reason, code="invalid")
         try:
-            return guarantee_options(self.handlers.get(handler), self.guarantee, guarantee)
+            return guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
         except Refused as error:
             return Submitted(key=0, error=str(error), code="invalid")
 
@@ -102,16 +109,16 @@ class KnownHandlers:
             return Submitted(key=task.key, error=reason, code="invalid")
         refused = refuse_options(task, now_ms)
         if task.cost != 1 and not refused:
-            limits = self.directory().limits_with(task.handler, self.handlers.get(task.handler))
-            refused = refuse_cost(task, limits, self.rules())
+            limits = self._directory().limits_with(task.handler, self._handlers.get(task.handler))
+            refused = refuse_cost(task, limits, self._rules())
         if (task.after or task.run_if != RunIf.SUCCEEDED) and not refused:
             refused = refuse_after(task, high_water, is_behind=is_behind)
         return refused or refuse_key(task.key, high_water, is_behind=is_behind)
 
     def versions(self, handler: str) -> set[str | None]:
         """Return the parameters of each version of the handler in the cluster."""
-        local = self.handlers.get(handler)
-        return {*self.directory().parameters(handler), *([] if local is None else [local.parameters])}
+        local = self._handlers.get(handler)
+        return {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
 
     def with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
         """Add a warning to each task whose function is from a different module than the nodes' handler."""
@@ -129,5 +136,5 @@ class KnownHandlers:
 
     def _modules(self, handler: str) -> set[str]:
         """Return the modules that define this handler on any node."""
-        local = self.handlers.get(handler)
-        return {*self.directory().modules.get(handler, ()), *([] if local is None else [local.module])}
+        local = self._handlers.get(handler)
+        return {*self._directory().modules.get(handler, ()), *([] if local is None else [local.module])}

@@ -9,7 +9,7 @@ from __future__ import annotations
 import threading
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import NamedTuple
 
 from quorate.cluster.node.load.backlog_counts import ClusterBacklog, LaneBacklog
@@ -43,7 +43,6 @@ class Route(NamedTuple):
     options: Mapping[str, str]  # the envelope options that express the tasks' delivery guarantee
 
 
-@dataclass(eq=False)
 class Routes:
     """Routes tasks, and refuses them while the backlog is too large. Thread-safe.
 
@@ -54,12 +53,13 @@ class Routes:
         max_backlog_s: Returns the backlog, in seconds of work, above which tasks are refused.
     """
 
-    prefix: str
-    known: KnownHandlers
-    lane_for: Callable[[str, str], str]
-    max_backlog_s: Callable[[], float]
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self, prefix: str, known: KnownHandlers, lane_for: Callable[[str, str], str], max_backlog_s: Callable[[], float]
+    ) -> None:
+        self._prefix = prefix
+        self.known = known
+        self._lane_for = lane_for
+        self._max_backlog_s = max_backlog_s
         self._admission, self._lock = Admission(), threading.Lock()
 
     def update_backlog(self, backlog: ClusterBacklog) -> None:
@@ -116,17 +116,17 @@ class Routes:
             return route.topic, [header + one for one in values], int(now)
         # `DUE` is the highest priority, for tasks that are to run as soon as they are due.
         priority_when_due = DUE if task.when_due == WhenDue.RUN else task.priority
-        topic = delay_topic(self.prefix, tier_s(due_ms - int(now)))
+        topic = delay_topic(self._prefix, tier_s(due_ms - int(now)))
         return topic, [encode_delayed(Delayed(due_ms, priority_when_due, one)) for one in values], due_ms
 
     def prepare_retry(self, envelope: Envelope, priority: str) -> tuple[str, bytes] | Submitted:
         """Return the topic and record for the retry of a dead task, or the refusal. Raises `RecordError`."""
-        queue = queue_of(envelope, priority, str(self.lane_for(envelope.handler, envelope.kind)))
+        queue = queue_of(envelope, priority, str(self._lane_for(envelope.handler, envelope.kind)))
         if refused := self.known.refuse_names(queue.handler, priority) or self._admit(queue, 1, is_retry=True):
             return refused
         options = {name: value for name, value in envelope.options.items() if name != TENANT}  # the header names it
         value = encode_envelope(replace(envelope, options=options), headroom_bytes=HEADROOM_BYTES)
-        return tasks_topic(self.prefix), header_of(queue) + value
+        return tasks_topic(self._prefix), header_of(queue) + value
 
     def _route(
         self,
@@ -151,10 +151,10 @@ class Routes:
         if isinstance(options, Submitted):
             return options
         kind = kind[:KIND_CHARACTERS_MAX]  # a longer one is refused when its envelope is encoded
-        queue = QueueId(handler, kind, priority, str(self.lane_for(handler, kind)))
+        queue = QueueId(handler, kind, priority, str(self._lane_for(handler, kind)))
         refused = None if is_delayed else self._admit(queue, count)
-        return refused or Route(tasks_topic(self.prefix), header_of(queue), queue, options)
+        return refused or Route(tasks_topic(self._prefix), header_of(queue), queue, options)
 
     def _admit(self, queue: QueueId, count: int, *, is_retry: bool = False) -> Submitted | None:
         with self._lock:
-            return self._admission.admit(queue.handler, queue.lane, count, self.max_backlog_s(), is_retry=is_retry)
+            return self._admission.admit(queue.handler, queue.lane, count, self._max_backlog_s(), is_retry=is_retry)

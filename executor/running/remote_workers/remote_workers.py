@@ -13,7 +13,6 @@ import hashlib
 import threading
 import time
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 
 from quorate.executor.engine.intake import Intake
 from quorate.executor.engine.message_dispatch import MessageDispatch
@@ -34,21 +33,27 @@ from quorate.executor.scheduling.scheduler import Scheduler
 NAMES_SHOWN_MAX = 3
 
 
-@dataclass(eq=False)
 class RemoteWorkers:
     """Keeps a runner for each remote worker, from its first hello until its session ends.
 
     `return_s` is how long a worker may stay disconnected. `admit` raises `HandlerError` to reject a handler.
     """
 
-    _versions: SourceVersions
-    _sources: SourceChanges
-    _scheduler: Scheduler
-    _dispatch: MessageDispatch
-    _supervisor: RunnerSupervisor
-    _is_stopping: Callable[[], bool]
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        versions: SourceVersions,
+        sources: SourceChanges,
+        scheduler: Scheduler,
+        dispatch: MessageDispatch,
+        supervisor: RunnerSupervisor,
+        is_stopping: Callable[[], bool],
+    ) -> None:
+        self._versions = versions
+        self._sources = sources
+        self._scheduler = scheduler
+        self._dispatch = dispatch
+        self._supervisor = supervisor
+        self._is_stopping = is_stopping
         self.return_s = RETURN_S
         self.admit: Callable[[Handler], object] = lambda handler: None
         self._runners: dict[str, RemoteRunner] = {}  # by session token, which a reconnecting worker sends in its hello

@@ -60,7 +60,8 @@ class WorkerServices:
     fork_guard: ForkGuard
     programs: TaskPrograms
     threads: TaskThreads
-    _interrupted: dict[int, Sequence[Any]] = field(default_factory=dict)  # by `id`: tasks whose threads still run
+    # By `id`: tasks whose threads still run.
+    _interrupted: dict[int, Sequence[Any]] = field(init=False, default_factory=dict)
 
     def receive(self) -> Iterator[NumberedTasks]:
         """Yield batches of tasks until the node closes the socket or `drain` is called."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -37,7 +36,6 @@ def context_of(task: Task, retry: Retry | None, **callbacks: Any) -> Context:
     )
 
 
-@dataclass(slots=True, eq=False)
 class TaskContext:
     """Holds what is needed to build a task's `Context`, which `make` does.
 
@@ -52,13 +50,24 @@ class TaskContext:
         is_cancelled: Returns whether the task has been interrupted.
     """
 
-    _number: int
-    fields: list[Any]
-    _retry: Retry | None
-    _side_thread: SideThread
-    _costs: dict[int, int]
-    is_cancelled: Callable[[], bool]
-    _context: Context | None = None
+    __slots__ = ("_context", "_costs", "_number", "_retry", "_side_thread", "fields", "is_cancelled")
+
+    def __init__(
+        self,
+        number: int,
+        fields: list[Any],
+        retry: Retry | None,
+        side_thread: SideThread,
+        costs: dict[int, int],
+        is_cancelled: Callable[[], bool],
+    ) -> None:
+        self._number = number
+        self.fields = fields
+        self._retry = retry
+        self._side_thread = side_thread
+        self._costs = costs
+        self.is_cancelled = is_cancelled
+        self._context: Context | None = None
 
     def make(self) -> Context:
         """Return the context, which is created on the first call."""

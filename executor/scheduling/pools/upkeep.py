@@ -22,7 +22,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Source
@@ -51,7 +50,6 @@ JITTER = 0.1  # applied to `recycle_after`, so that runners are not all replaced
 GOLDEN_RATIO = 0.618033988749895  # spreads runner numbers evenly over [0, 1), for jitter without randomness
 
 
-@dataclass(eq=False)
 class PoolUpkeep:
     """Owns the pools, one per source and form.
 
@@ -65,15 +63,23 @@ class PoolUpkeep:
         _cores: The number of CPU cores.
     """
 
-    _labels: Labels
-    _handlers: Mapping[str, Handler]
-    _log: DecisionLog
-    _out: list[Instruction]
-    _next_runner: Callable[[], int]
-    _workers: int
-    _cores: int
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        labels: Labels,
+        handlers: Mapping[str, Handler],
+        log: DecisionLog,
+        out: list[Instruction],
+        next_runner: Callable[[], int],
+        workers: int,
+        cores: int,
+    ) -> None:
+        self._labels = labels
+        self._handlers = handlers
+        self._log = log
+        self._out = out
+        self._next_runner = next_runner
+        self._workers = workers
+        self._cores = cores
         self.pools: Pools = {}
         self.pressure = Pressure()
         self.replacements = Replacements()

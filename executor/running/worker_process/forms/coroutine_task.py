@@ -14,14 +14,13 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 
 from quorate.executor.handlers.context import Context
 from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt, InvalidCall
 from quorate.executor.running.worker_process.forms.steps import GuardedCoroutine, MeasuredCoroutine
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
-from quorate.executor.running.worker_process.reporting.output import Capture
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
 from quorate.executor.running.worker_process.services import POLL_S, WorkerServices
 from quorate.executor.running.worker_process.task_context import TaskContext
@@ -40,7 +39,6 @@ class LoopServices:
     on_timeout: Callable[[CoroutineTask], None]
 
 
-@dataclass(slots=True, eq=False)
 class CoroutineTask:
     """A task that runs in the event loop.
 
@@ -57,25 +55,45 @@ class CoroutineTask:
         blocker: What keeps an interrupted task from ending, for the error message.
     """
 
-    _shared: LoopServices
-    number: int
-    row: int
-    fields: list[Any]
-    started_count_if_alone: int
-    capture: Capture = field(init=False)
-    asyncio_task: asyncio.Task[None] | None = None
-    call: HandlerCall | None = None
-    interrupted: Interrupt | None = None
-    blocker: str = "coroutine"
-    _value: object = None
-    _error: BaseException | None = None
-    _context: TaskContext | None = None
-    _measured: MeasuredCoroutine | None = None  # set only if this run is measured
-    _sample: Sample | None = None
-    _timer: asyncio.TimerHandle | None = None
-    _is_in_handler: bool = False  # whether the handler is running and can be cancelled
+    __slots__ = (
+        "_context",
+        "_error",
+        "_is_in_handler",
+        "_measured",
+        "_sample",
+        "_shared",
+        "_timer",
+        "_value",
+        "asyncio_task",
+        "blocker",
+        "call",
+        "capture",
+        "fields",
+        "interrupted",
+        "number",
+        "row",
+        "started_count_if_alone",
+    )
 
-    def __post_init__(self) -> None:
+    def __init__(
+        self, shared: LoopServices, number: int, row: int, fields: list[Any], started_count_if_alone: int
+    ) -> None:
+        self._shared = shared
+        self.number = number
+        self.row = row
+        self.fields = fields
+        self.started_count_if_alone = started_count_if_alone
+        self.asyncio_task: asyncio.Task[None] | None = None
+        self.call: HandlerCall | None = None
+        self.interrupted: Interrupt | None = None
+        self.blocker = "coroutine"
+        self._value: object = None
+        self._error: BaseException | None = None
+        self._context: TaskContext | None = None
+        self._measured: MeasuredCoroutine | None = None  # set only if this run is measured
+        self._sample: Sample | None = None
+        self._timer: asyncio.TimerHandle | None = None
+        self._is_in_handler = False  # whether the handler is running and can be cancelled
         self.capture = self._shared.services.output.capture()
         self.capture.task = self.fields
 
