@@ -1,6 +1,6 @@
 """The `Node` class, which starts and stops all parts of a node in order.
 
-It starts the ledger, the Kafka topics, the executor and then the parts in `parts.py`. The methods for applications
+It starts the ledger, the Kafka topics, the executor and then the parts in `parts/`. The methods for applications
 and operators are in `api/`. If a part's thread dies, `failed` is set and `failure` has the reason.
 """
 
@@ -16,7 +16,8 @@ from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.members.node_news import NodeNews, encode_news
 from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
-from quorate.cluster.node.parts import LocalParts, Parts
+from quorate.cluster.node.parts.local_parts import LocalParts
+from quorate.cluster.node.parts.parts import Parts
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics

@@ -130,7 +130,7 @@ class Changes:
         world.kafka.down_until_s = world.now + world.chance.uniform(*BROKER_DOWN_S)
 
     def outwaits_its_lease(self, node: Node) -> bool:
-        """Return whether a crashed node's session is left to expire, as `parts.py` and `RemoteLeaseMarker` arrange."""
+        """Return whether a crashed node's session is left to expire, as `LastWill` and `RemoteLeaseMarker` arrange."""
         return node.workers.is_remote
 
     def cut(self, node: Node, *, is_mute: bool = True, is_deaf: bool = True) -> None:

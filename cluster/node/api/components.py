@@ -1,4 +1,4 @@
-"""The components of a node that implement its API. `node/parts.py` constructs them."""
+"""The components of a node that implement its API. `node/parts/api_parts.py` constructs them."""
 
 from __future__ import annotations
 

@@ -1,0 +1,175 @@
+"""Constructs the parts that answer API requests."""
+
+from __future__ import annotations
+
+import time
+
+from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.node.api.components import ApiComponents
+from quorate.cluster.node.cancels.cancels import Cancels
+from quorate.cluster.node.dead_letters.dead import DeadTasks
+from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
+from quorate.cluster.node.delays.early_runs import EarlyRuns
+from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
+from quorate.cluster.node.handlers.missing_handlers import MissingHandlers
+from quorate.cluster.node.history.history import TaskHistory
+from quorate.cluster.node.limits.changes import OperatorChanges
+from quorate.cluster.node.load.runs import NodeRuns
+from quorate.cluster.node.monitoring.ledger_directory import LedgerDirectory
+from quorate.cluster.node.monitoring.views import NodeViews
+from quorate.cluster.node.parts.kafka_parts import KafkaParts
+from quorate.cluster.node.parts.local_parts import LocalParts
+from quorate.cluster.node.parts.running_parts import RunningParts
+from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
+from quorate.cluster.node.queues.local_tasks import LocalTasks
+from quorate.cluster.node.queues.peer_queries import PeerQueries
+from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
+from quorate.cluster.node.schedules.scheduler import ScheduleRunner
+from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
+from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.routes import Routes
+from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.task_status.doubts import Doubts
+from quorate.cluster.node.task_status.finish_waits import FinishWaits
+from quorate.cluster.node.task_status.jobs import Jobs
+from quorate.cluster.node.task_status.stored_tasks import StoredTasks
+from quorate.cluster.node.task_status.task_inspector import TaskInspector
+from quorate.cluster.node.task_status.tasks import NodeTasks
+from quorate.cluster.values.log.topics import dead_topic
+from quorate.executor import Guarantee
+
+
+class ApiParts:
+    """The API's `components`, and those of their collaborators that also have periodic work."""
+
+    def __init__(self, core: LocalParts, kafka: KafkaParts, running: RunningParts) -> None:
+        settings, ledger, executor, limits = core.settings, core.ledger, core.executor, core.limits
+        access, prefix = settings.kafka_access, settings.prefix
+        flow, scanner = running.flow, running.scanner
+        # Remembers remote workers' handlers across a restart, so that submits are accepted before a worker connects.
+        self.absent = AbsentHandlers(settings.data_dir, executor.handlers)
+        submits = _submits(core, kafka, self.absent)
+        history = TaskHistory(
+            access, prefix, kafka.prompt, running.history_buffer, node=settings.name, is_kept=settings.history_mb > 0
+        )
+        self.delay_lookup = DelayLookup(access, prefix, running.is_replaced, kafka.watch)  # finds delayed tasks by ID
+        delayed = DelayedTasks(access, prefix, ledger, running.is_replaced)  # lists them by due time
+        dead = DeadTasks(access, dead_topic(prefix), ledger, running.results, submits, kafka.durable, core.others)
+        stored_tasks = StoredTasks(access, prefix)  # finds the Kafka records of unfinished tasks
+        doubts = Doubts(ledger, stored_tasks, flow.envelope, kafka.durable, prefix)  # lists and resolves tasks in doubt
+        changes = OperatorChanges(
+            ledger,
+            limits,
+            core.others,
+            core.permits.pauses,
+            lambda: core.permits.clock.read(time.monotonic(), wall_clock_ms()),
+        )
+        missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
+            core.others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
+        )
+        run_statistics = NodeRuns(
+            settings.name, executor, submitted=submits.stored_counts, retried=flow.retried, dead=flow.died
+        )
+        self.scheduler = ScheduleRunner(  # creates the tasks of schedules when they are due
+            settings.listen, core.schedules, core.schedules_changed, ledger, submits, kafka.durable, failed=core.failed
+        )
+        waiters = FinishWaits(ledger.executed, core.is_closing, core.failed)
+
+        def ledger_changed() -> None:
+            waiters.ledger_changed()
+            flow.ledger_changed()
+
+        ledger.on_change = ledger_changed
+        task_states = NodeTasks(  # answers queries about tasks' states and results
+            core,
+            flow,
+            running.results,
+            core.reports,
+            self.delay_lookup,
+            waiters=waiters,
+            loss=lambda: kafka.ownership.loss,  # describes an earlier ledger that was lost, if any
+        )
+        backlog = BacklogTracker(core, submits, partition_count=lambda: scanner.task_partitions)
+        local_tasks = LocalTasks(settings.name, prefix, flow, executor)
+        # Asks the other nodes for their tasks, and answers the same query from them.
+        peer_queries = PeerQueries(core, local_tasks.reply)
+        jobs = Jobs(settings, ledger, running.results)
+        parts_with_counters = (flow, submits, dead, doubts, self.scheduler, scanner, missing, history)
+        self.components = ApiComponents(
+            ledger=ledger,
+            ledger_directory=LedgerDirectory(
+                settings.data_dir / "ledger", settings.listen, ledger.leader, kafka.ownership.is_owned.is_set
+            ),
+            topic_ownership=kafka.ownership,
+            submits=submits,
+            aliases=core.aliases,
+            tasks=task_states,
+            explanations=TaskInspector(
+                core,
+                flow,
+                task_states,
+                self.delay_lookup,
+                stored_tasks,
+                history,
+                submits,
+                peer_queries,
+                jobs,
+                deletions=kafka.audit.since_key,
+            ),
+            cancels=Cancels(settings.name, ledger, core.cancels, history),
+            jobs=jobs,
+            dead=dead,
+            delayed=delayed,
+            doubts=doubts,
+            history=history,
+            views=NodeViews(
+                core,
+                flow,
+                submits,
+                why_not_ready=core.why_not_ready,
+                counted=parts_with_counters,
+                drain=running.drain,
+                problems=lambda: [*kafka.watch.problems.current(), *kafka.audit.problems()],
+                loss=lambda: kafka.ownership.loss,
+            ),
+            runs=run_statistics,
+            changes=changes,
+            handlers=core.handlers,
+            missing=missing,
+            upgrade=kafka.upgrade,
+            schedules=Schedules(ledger, core.schedules, submits),  # adds, changes and lists schedules
+            backlog=backlog,
+            peers=peer_queries,
+            waiting=WaitingTasks(access, prefix, ledger),
+            early=EarlyRuns(prefix, ledger, self.delay_lookup, kafka.durable),
+            partition_count=lambda: scanner.task_partitions,
+        )
+
+
+def _submits(core: LocalParts, kafka: KafkaParts, absent: AbsentHandlers) -> Submits:
+    settings, ledger, limits, prefix = core.settings, core.ledger, core.limits, core.settings.prefix
+    guarantee = Guarantee(settings.guarantee)
+    known = KnownHandlers(
+        core.executor.handlers, core.others.directory, limits.rules, lambda: absent.day_by_handler, guarantee
+    )
+    debounced = DebouncedSubmits(
+        prefix,
+        ledger,
+        kafka.durable,
+        core.orders.bursts,
+        core.others,
+        lambda: core.cancels.state.unwanted,
+        limits.rules,
+    )
+    return Submits(
+        Routes(prefix, known, core.labels.lane_for, limits.max_backlog_s),
+        ledger,
+        kafka.bulk,
+        kafka.prompt,
+        kafka.durable,
+        may_issue_keys=kafka.ownership.is_confirmed.wait,
+        older_than=core.others.older_than,
+        debounced=debounced,
+    )

@@ -1,0 +1,58 @@
+"""Constructs the parts through which all others reach Kafka."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
+from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
+from quorate.cluster.node.parts.local_parts import LocalParts
+from quorate.cluster.node.topics.deletion_audit import DeletionAudit
+from quorate.cluster.node.topics.topics_owner import TopicOwnership
+from quorate.cluster.node.topics.upgrade import Upgrade
+from quorate.cluster.values.log.topics import all_topics, keyed_topics, owner_topic
+from quorate.consensus import SyncMode
+
+FLUSH_S = 2.0  # timeout for flushing the ledger to disk before Kafka offsets are committed
+
+
+class KafkaParts:
+    """The producers and the parts that guard the topics. `on_owned` and `on_caught_up` are those of `TopicOwnership`.
+
+    Attributes:
+        prompt: The producer for single submits.
+        bulk: The producer for bulk submits.
+        durable: The producer for records that all replicas must acknowledge.
+    """
+
+    def __init__(self, core: LocalParts, *, on_owned: Callable[[], None], on_caught_up: Callable[[int], None]) -> None:
+        settings, ledger = core.settings, core.ledger
+        kafka, prefix = settings.kafka_access, settings.prefix
+
+        # If the ledger is flushed only periodically, an offset commit must wait until its tasks' outcomes are on disk.
+        flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
+        self.flushes = FlushBarrier(partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
+
+        self.upgrade = Upgrade(ledger, core.version, core.failed)
+
+        # Notices replaced topics, and collects the problems with Kafka.
+        self.watch = watch = TopicWatch(kafka, [*all_topics(prefix), owner_topic(prefix)], core.failed)
+
+        # `name` labels a producer's thread.
+        new_producer = partial(TaskProducer, kafka, problems=watch.problems, topics=keyed_topics(prefix))
+        self.prompt = new_producer(acks=settings.acks, name="prompt", linger_ms=PROMPT_LINGER_MS)
+        self.bulk = new_producer(acks=settings.acks, name="tasks", partition_counts_from=self.prompt)
+        self.durable = new_producer(acks="all", name="results", linger_ms=PROMPT_LINGER_MS)
+        self._producers = (self.bulk, self.prompt, self.durable)
+        watch.on_replaced += [producer.renew for producer in self._producers]
+        watch.on_rotated += [producer.renew for producer in self._producers]
+
+        # Nothing in the topics is read or changed before it is certain that they belong to this cluster.
+        self.ownership = TopicOwnership(core, self.durable, on_owned=on_owned, on_caught_up=on_caught_up, watch=watch)
+        self.audit = DeletionAudit(settings, ledger, self.durable, self.ownership.kafka_client, watch)
+
+    def stop_producers(self) -> None:
+        for producer in self._producers:
+            producer.stop()

@@ -1,0 +1,103 @@
+"""Constructs the parts that a node has before it reaches Kafka."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable
+
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
+from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
+from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.partitions.partitions_table import PartitionsTable
+from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.submitting.aliases import AliasTable
+from quorate.cluster.node.task_status.task_reports import TaskReports
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.watched_thread import Failed
+from quorate.consensus import KeyService, SyncMode, TlsFiles
+from quorate.executor import Executor, Guarantee, Outcome
+from quorate.executor.internal_api import LogForm
+
+
+class LocalParts:
+    """The ledger with its tables, the executor, and the other parts of a `NodeContext`.
+
+    `failed(error)` is called when a part's thread dies. `outwaits_lease` makes the ledger wait until the lease of this
+    node's previous session has ended.
+    """
+
+    def __init__(
+        self, settings: NodeSettings, why_not_ready: Callable[[], str], failed: Failed, *, outwaits_lease: bool
+    ) -> None:
+        self.settings, self.why_not_ready, self.failed = settings, why_not_ready, failed
+        self.is_closing = threading.Event()  # set when the node is stopping, and its tasks have ended
+        self.limits = LimitsInForce(settings.max_backlog_s)
+        self.labels = ClusterLabels(settings.listen, failed=failed)
+        self.schedules_changed = threading.Event()
+        self.schedules = SchedulesTable(self.schedules_changed.set)
+        self.cancels, self.orders, self.aliases = CancelsTable(), OrderTable(), AliasTable()
+        self.version, self.partitions, self.permits = VersionTable(), PartitionsTable(), PermitsTable()
+        self.inbox, self.reports = FlowInbox(), TaskReports()
+        self.ledger = KeyService(
+            settings.listen,
+            settings.peers,
+            settings.data_dir / "ledger",
+            cluster=settings.cluster,
+            sync=SyncMode(settings.sync),
+            tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
+            insecure=settings.insecure,
+            joining=settings.join,
+            tables=[
+                self.limits.table,
+                self.labels.table,
+                self.schedules,
+                self.cancels,
+                self.version,
+                self.partitions,
+                self.orders,
+                self.orders.bursts,
+                self.permits,
+                self.permits.pauses,
+                self.aliases,
+            ],
+            on_failure=failed,
+            bind=settings.bound(settings.listen),
+            outwait_previous_session=outwaits_lease,
+        )
+        self.executor = Executor(
+            sources=sources_of(settings),
+            workers=settings.workers,
+            on_outcomes=self._ended,
+            on_done=self._done,
+            on_run_times=self.inbox.ran,
+            on_costs=self.inbox.corrected,
+            on_capacity=self.inbox.wake,
+            on_progress=self.reports.progressed,
+            on_output=self.reports.printed,
+            guarantee=Guarantee(settings.guarantee),
+            task_log=LogForm(settings.log),
+            worker_memory_mb=settings.worker_memory_mb,
+            memory_mb=settings.memory_mb,
+            gather_gap_s=GATHER_GAP_S,
+        )
+        self.handlers = NodeHandlers(settings, self.executor, failed=failed)
+        self.others = OtherNodes(self.ledger)
+
+    def is_voter(self) -> bool:
+        return self.settings.listen in self.ledger.members()
+
+    # The executor's callbacks. `_done` receives the tasks that returned None without output, and `_ended` the rest.
+    def _ended(self, outcomes: list[Outcome]) -> None:
+        self.reports.ended(outcomes)
+        self.inbox.ended(outcomes)
+
+    def _done(self, keys: list[int]) -> None:
+        self.reports.done(keys)
+        self.inbox.done(keys)

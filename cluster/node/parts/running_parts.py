@@ -1,0 +1,78 @@
+"""Constructs the parts that read and run tasks.
+
+`LogScanner` reads the task topic and `Delayer` reads the delayed tasks, both from the partitions that `PartitionKeeper`
+gives them. `FlowThread` decides which tasks start, and the executor runs them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
+from quorate.cluster.node.delays.delay_lookup import is_record_replaced
+from quorate.cluster.node.delays.delayer import Delayer
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.partitions.drain import Drain
+from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
+from quorate.cluster.node.parts.kafka_parts import KafkaParts
+from quorate.cluster.node.parts.local_parts import LocalParts
+from quorate.cluster.node.results.result_reader import ResultReader
+from quorate.cluster.node.topics.upgrade import has_legacy_topics
+from quorate.consensus import ConsensusError, KeyService
+
+
+class RunningParts:
+    """`is_refused(handler)` says whether the handler's backlog is too large to accept more tasks."""
+
+    def __init__(self, core: LocalParts, kafka: KafkaParts, *, is_refused: Callable[[str], bool]) -> None:
+        settings, ledger = core.settings, core.ledger
+        self.history_buffer = HistoryBuffer(is_enabled=settings.history_mb > 0)
+        self.scanner = LogScanner(
+            settings.kafka_access,
+            settings.prefix,
+            core.inbox,
+            kafka.flushes,
+            producer=kafka.durable,
+            failed=core.failed,
+            monitor=kafka.ownership.kafka_client,  # lets the scanner close its own consumer while it is idle
+            watch=kafka.watch,
+        )
+        self.flow = FlowThread(core, self.scanner, kafka.durable, core.inbox, self.history_buffer)
+        self.is_replaced = partial(is_record_replaced, ledger, core.orders.bursts)
+        self.delayer = Delayer(
+            core,
+            kafka.durable,
+            self.flow,
+            flushes=kafka.flushes,
+            watch=kafka.watch,
+            is_refused=is_refused,
+            is_replaced=self.is_replaced,
+        )
+        self.partition_keeper = PartitionKeeper(
+            core,
+            core.partitions,
+            core.version,
+            self.scanner,
+            [self.delayer],
+            is_new_cluster=not has_legacy_topics(settings),
+        )
+        self.drain = Drain(core, self.flow, self.partition_keeper)
+        self.results = ResultReader(
+            settings,
+            kafka.durable,
+            is_voter=core.is_voter,
+            first_unissued_key=partial(_first_unissued_key, ledger),
+            failed=core.failed,
+            watch=kafka.watch,
+        )
+
+
+def _first_unissued_key(ledger: KeyService, timeout_s: float) -> int | None:
+    """Return the lowest key that was never reserved, or None without a quorum."""
+    try:
+        ledger.barrier(timeout_s=timeout_s)
+    except (ConsensusError, TimeoutError):
+        return None
+    return ledger.high_water()
