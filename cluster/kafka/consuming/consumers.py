@@ -6,7 +6,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any
 
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, Message
 
 from quorate.cluster.kafka.access.clients import QUIET, new_consumer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -37,3 +37,11 @@ def retire(consumer: Consumer, kafka: KafkaAccess | str) -> None:
     if access.get("sasl.password"):
         consumer.set_sasl_credentials(access.get("sasl.username"), access.get("sasl.password"))
     threading.Thread(target=consumer.close, name="retired-consumer", daemon=True).start()
+
+
+def record_position(message: Message) -> tuple[str, int, int]:
+    """Return the topic, partition and offset of a record. The library's types allow None, which only errors have."""
+    topic, partition, offset = message.topic(), message.partition(), message.offset()
+    if topic is None or partition is None or offset is None:
+        raise ValueError("a message without a topic, partition or offset is an error event, not a record")
+    return topic, partition, offset

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Sequence
 
 from confluent_kafka import Consumer, KafkaException, Message, TopicPartition
 
-from quorate.cluster.kafka.writing.producer import record_position
+from quorate.cluster.kafka.consuming.consumers import record_position
 from quorate.cluster.values.log.records import PartitionId
 
 REQUEST_TIMEOUT_S = 2.0  # timeout of the request for the committed offsets

@@ -1,7 +1,8 @@
 """The Kafka producer of a node, which reports the outcome of each record to a callback.
 
 A task's Kafka key is its integer ID in 8 bytes. Quorate derives the partition from that key itself (`partitioner.py`),
-which needs the topic's partition count. Until that count is known, records with a task's key are *held* in memory.
+which needs the topic's partition count. Until that count is known, records with a task's key are deferred
+(`partition_counts.py`).
 """
 
 from __future__ import annotations
@@ -12,15 +13,21 @@ import time
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
-from confluent_kafka import KafkaError, KafkaException, Message, Producer
+from confluent_kafka import KafkaError, KafkaException, Producer
 
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.clients import QUIET, new_producer
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import FORGOTTEN_S, SLOW_FORGOTTEN_S, Action, KafkaProblems
 from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send
+from quorate.cluster.kafka.writing.partition_counts import (
+    METADATA_TIMEOUT_S,
+    DeferredSend,
+    DeferredSends,
+    PartitionCounts,
+)
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, key_group_size, partition_of
 from quorate.cluster.kafka.writing.writes_in_flight import UNANSWERED, Delivery, WritesInFlight, await_reasons
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -34,25 +41,11 @@ POLL_S = 0.1  # from 0.2 s on, some versions of the library do not return early 
 QUIET_S = 2.0  # after this long without a send, the polling thread sleeps for as long at a time, or until a send
 IDLE_S = 10.0  # an on-demand producer closes its client after this long without a send
 REFRESH_EVERY_S = 60.0  # for the partition counts, because partitions may be added manually
-METADATA_TIMEOUT_S = 1.0  # short, because the polling thread delivers no acknowledgments while it waits
-METADATA_TIMEOUT_MAX_S = 8.0  # the wait for one topic's metadata doubles up to this, for slow connections
 QUEUE_FULL = "the node's Kafka producer queue is full"
 # A topic's size limit applies to a whole batch. The records of a refused batch are sent again with each of these batch
 # sizes in turn. With the last one, every record is alone, so only a record that is itself too large fails.
 SMALLER_BATCH_BYTES = (16_384, 1)
 TOO_LARGE = (KafkaError.MSG_SIZE_TOO_LARGE, KafkaError.RECORD_LIST_TOO_LARGE)
-
-
-class _HeldSend(NamedTuple):
-    """The arguments of a `send` that waits for its topic's partition count, until `deadline`."""
-
-    topic: str
-    records: Sequence[Record]
-    on_answers: Callable[[list[Answer]], None]
-    deadline: float
-
-    def fail(self, reason: str) -> None:
-        self.on_answers([(index, reason) for index in range(len(self.records))])
 
 
 class TaskProducer:
@@ -72,6 +65,7 @@ class TaskProducer:
     With `partition_counts_from`, this is an *on-demand* producer: it has a client and a thread only while it is in
     use, and shares the partition counts and the writes in flight of that other producer. Failed writes are reported to
     `problems`. The partition counts of `topics` are requested in advance, and those of other topics at their first use.
+    `batch_bytes` replaces the library's batch size.
     """
 
     def __init__(
@@ -85,7 +79,7 @@ class TaskProducer:
         partition_counts_from: TaskProducer | None = None,
         problems: KafkaProblems | None = None,
         topics: Sequence[str] = (),
-        _batch_bytes: int | None = None,
+        batch_bytes: int | None = None,
     ) -> None:
         self._topics = topics
         self._problems = problems = problems or KafkaProblems(kafka)
@@ -105,19 +99,15 @@ class TaskProducer:
         access = KafkaAccess.of(kafka)
         properties["error_cb"] = Refusals(access, log_refusal)
         self._new_client, self._name = partial(new_producer, access, properties), name
-        if _batch_bytes is not None:
-            self._new_client = partial(new_producer, access, properties, {"batch.size": _batch_bytes})
+        if batch_bytes is not None:
+            self._new_client = partial(new_producer, access, properties, {"batch.size": batch_bytes})
         self._is_on_demand = partition_counts_from is not None
-        # By topic: the partition counts in use, and those that Kafka reported last, which may be higher.
-        self._partition_counts: dict[str, int] = (
-            {} if partition_counts_from is None else partition_counts_from._partition_counts
+        self._counts: PartitionCounts = PartitionCounts(
+            partition_counts_from._counts if partition_counts_from else None
         )
-        self._reported_counts: dict[str, int] = {}
+        self._deferred = DeferredSends(PRODUCER_QUEUE_RECORDS_MAX)
+        self._timeout_s = timeout_s
         self.in_flight: WritesInFlight = partition_counts_from.in_flight if partition_counts_from else WritesInFlight()
-        # Sends that wait for their topic's partition count.
-        self._held: list[_HeldSend] = []
-        self._held_records, self._held_lock = 0, threading.Lock()
-        self._timeout_s, self._metadata_timeout_s = timeout_s, METADATA_TIMEOUT_S
         # The sends that received delivery reports during the current poll. Only the polling thread uses this set.
         self._sends_with_reports: set[DeliveryReports] = set()
         self._is_client_outdated = False
@@ -127,7 +117,7 @@ class TaskProducer:
         # The number of threads inside `send`, and when the last one left it.
         self._senders, self._used_at, self._lock = 0, 0.0, threading.Lock()
         self._for_smaller_batches: TaskProducer | None = None
-        if smaller := [size for size in SMALLER_BATCH_BYTES if size < (_batch_bytes or math.inf)]:
+        if smaller := [size for size in SMALLER_BATCH_BYTES if size < (batch_bytes or math.inf)]:
             self._for_smaller_batches = TaskProducer(
                 access,
                 acks=acks,
@@ -135,7 +125,7 @@ class TaskProducer:
                 timeout_s=timeout_s,
                 partition_counts_from=self,
                 problems=problems,
-                _batch_bytes=smaller[0],
+                batch_bytes=smaller[0],
             )
         if not self._is_on_demand:
             self._open()
@@ -147,7 +137,7 @@ class TaskProducer:
         on_answers: Callable[[list[Answer]], None],
         fixed_partition: int | None = None,
     ) -> None:
-        """Queue records without waiting. Records with a task's key are held until the partition count is known.
+        """Queue records without waiting. Records with a task's key wait until the partition count is known.
 
         Args:
             topic: The topic.
@@ -179,9 +169,9 @@ class TaskProducer:
     ) -> None:
         """Queue the records in one batch per partition, and report those that the client library refuses."""
         # `group_size` is the number of consecutive task IDs that share a partition.
-        group_size, partitions = key_group_size(topic), self._partition_counts.get(topic, 0)
+        group_size, partitions = key_group_size(topic), self._counts.of(topic)
         if not partitions and fixed_partition is None and any(len(key) == KEY_BYTES for key, _ in records):
-            return self._hold(_HeldSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
+            return self._defer(DeferredSend(topic, list(records), on_answers, time.monotonic() + self._timeout_s))
         reports = DeliveryReports(Send(topic, records, on_answers, fixed_partition), self._sends_with_reports)
         # By partition: the indexes of its records in `records`, and their messages. Partition -1 lets the library
         # choose.
@@ -240,8 +230,7 @@ class TaskProducer:
     def renew(self, replaced: Collection[str] = ()) -> None:
         """Continue with a new client, because of new credentials or these replaced topics. This does not wait."""
         for topic in replaced:
-            self._partition_counts.pop(topic, None)
-            self._reported_counts.pop(topic, None)
+            self._counts.forget(topic)
         if replaced:
             self.in_flight.clear()
         self._is_client_outdated = True
@@ -250,7 +239,7 @@ class TaskProducer:
             self._for_smaller_batches.renew(replaced)
 
     def stop(self, timeout_s: float = 5.0) -> None:
-        """Stop polling and flush the queued records. Held records that still cannot be sent fail."""
+        """Stop polling and flush the queued records. Deferred records that still cannot be sent fail."""
         self._stopping.set()
         self._has_work.set()
         if (running := self._client_and_thread) is not None:
@@ -258,7 +247,7 @@ class TaskProducer:
             producer, _ = self._client_and_thread or running  # the thread may just have renewed the client
             self._drain_old_clients()
             self._run_callbacks()
-            self._send_held(producer, min(timeout_s, METADATA_TIMEOUT_S), math.inf)
+            self._send_deferred(producer, math.inf, min(timeout_s, METADATA_TIMEOUT_S))
             producer.flush(timeout_s)
             self._run_callbacks()
         if self._for_smaller_batches is not None:
@@ -284,12 +273,12 @@ class TaskProducer:
                 self._drain_old_clients()
             if time.monotonic() >= refresh_at:
                 refresh_at = time.monotonic() + REFRESH_EVERY_S
-                to_refresh = deque(dict.fromkeys([*self._topics, *self._partition_counts]))
+                to_refresh = deque(dict.fromkeys([*self._topics, *self._counts.topics()]))
             # One topic per turn, so that acknowledgments are delivered in between.
-            if to_refresh and not self._refresh_partition_count(producer, to_refresh.popleft()):
+            if to_refresh and not self._counts.refresh(producer, to_refresh.popleft()):
                 to_refresh.clear()
-            if self._held:
-                self._send_held(producer, self._metadata_timeout_s, time.monotonic())
+            if self._deferred:
+                self._send_deferred(producer, time.monotonic())
             is_quiet = not to_refresh and time.monotonic() >= self._used_at + QUIET_S and self._sleep_if_quiet(producer)
             producer.poll(0 if is_quiet else POLL_S)
             self._run_callbacks()
@@ -297,7 +286,7 @@ class TaskProducer:
     def _sleep_if_quiet(self, producer: Producer) -> bool:
         """Wait up to `QUIET_S` for a send, and return True. Return False immediately if there is anything to do."""
         self._has_work.clear()
-        if len(producer) or self._held or self._old_clients or self._is_client_outdated or self._stopping.is_set():
+        if len(producer) or self._deferred or self._old_clients or self._is_client_outdated or self._stopping.is_set():
             return False
         self._has_work.wait(QUIET_S)
         return True
@@ -326,62 +315,29 @@ class TaskProducer:
     def _close_if_idle(self, producer: Producer) -> bool:
         """Give up the client if every record has been answered and none was sent for a while."""
         with self._lock:
-            is_in_use = self._senders or self._held or self._old_clients or len(producer)
+            is_in_use = self._senders or self._deferred or self._old_clients or len(producer)
             if is_in_use or time.monotonic() < self._used_at + IDLE_S:
                 return False
             self._client_and_thread = None
             return True
 
-    def _refresh_partition_count(self, producer: Producer, topic: str) -> bool:
-        """Refresh one topic's partition count, and return whether Kafka answered.
+    def _defer(self, send: DeferredSend) -> None:
+        if not self._deferred.add(send):
+            send.fail(QUEUE_FULL)
 
-        A higher count takes effect one refresh later, which gives the nodes time to start reading the new partitions.
-        """
-        try:
-            found = producer.list_topics(topic, timeout=self._metadata_timeout_s).topics[topic]
-        except KafkaException:
-            self._metadata_timeout_s = min(2 * self._metadata_timeout_s, METADATA_TIMEOUT_MAX_S)
-            return False
-        if count := len(found.partitions):
-            self._partition_counts[topic] = min(count, self._reported_counts.get(topic, count))
-            self._reported_counts[topic] = count
-        return True
-
-    def _hold(self, held: _HeldSend) -> None:
-        """Hold records until the partition count is known, because the library's partitioner differs from Quorate's."""
-        with self._held_lock:
-            if has_capacity := self._held_records < PRODUCER_QUEUE_RECORDS_MAX:
-                self._held.append(held)
-                self._held_records += len(held.records)
-        if not has_capacity:
-            held.fail(QUEUE_FULL)
-
-    def _send_held(self, producer: Producer, timeout_s: float, now: float) -> None:
-        """Ask for the missing partition counts. Send the held records, or fail those whose deadline is before `now`."""
-        errors: dict[str, KafkaError] = {}
-        with self._held_lock:
-            topics = {held.topic for held in self._held} - self._partition_counts.keys()
-        try:
-            for topic in topics:
-                found = producer.list_topics(topic, timeout=timeout_s).topics[topic]
-                if found.partitions:
-                    self._partition_counts[topic] = self._reported_counts[topic] = len(found.partitions)
-                elif found.error is not None:
-                    errors[topic] = found.error
-        except KafkaException:
-            self._metadata_timeout_s = min(2 * self._metadata_timeout_s, METADATA_TIMEOUT_MAX_S)
-        with self._held_lock:
-            waiting, self._held, self._held_records = self._held, [], 0
-        for held in waiting:
-            error = errors.get(held.topic)
-            if held.topic in self._partition_counts:
-                self.send(held.topic, held.records, held.on_answers)
-            elif now >= held.deadline or (error is not None and error.code() not in STALE_METADATA):
+    def _send_deferred(self, producer: Producer, now: float, timeout_s: float | None = None) -> None:
+        """Ask for the missing partition counts. Send the deferred records, or fail those whose deadline has passed."""
+        errors = self._counts.fetch_missing(producer, self._deferred.topics(), timeout_s)
+        for send in self._deferred.take():
+            error = errors.get(send.topic)
+            if self._counts.of(send.topic):
+                self.send(send.topic, send.records, send.on_answers)
+            elif now >= send.deadline or (error is not None and error.code() not in STALE_METADATA):
                 error = KafkaError(KafkaError._MSG_TIMED_OUT) if error is None else error
-                self._report(held.topic, error)
-                held.fail(error.str())
+                self._report(send.topic, error)
+                send.fail(error.str())
             else:
-                self._hold(held)
+                self._defer(send)
 
     def _run_callbacks(self) -> None:
         answered = list(self._sends_with_reports)
@@ -422,11 +378,3 @@ def _reason(error: object) -> str:
     if isinstance(error, KafkaError):
         return QUEUE_FULL if error.name() == "_QUEUE_FULL" else error.str()
     return str(error)
-
-
-def record_position(message: Message) -> tuple[str, int, int]:
-    """Return the topic, partition and offset of a record. The library's types allow None, which only errors have."""
-    topic, partition, offset = message.topic(), message.partition(), message.offset()
-    if topic is None or partition is None or offset is None:
-        raise ValueError("a message without a topic, partition or offset is an error event, not a record")
-    return topic, partition, offset

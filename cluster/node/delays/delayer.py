@@ -32,12 +32,13 @@ from typing import NamedTuple, Protocol
 
 from confluent_kafka import Message
 
+from quorate.cluster.kafka.consuming.consumers import record_position
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.truncation import TruncationDetector
 from quorate.cluster.kafka.topics.completed_records import CompletedRecords
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
-from quorate.cluster.kafka.writing.producer import TaskProducer, record_position
+from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.delays.clock_watch import ClockWatch
 from quorate.cluster.node.delays.delay_flow import DelayFlow, Destinations
