@@ -22,6 +22,7 @@ from quorate import Client
 
 HANDLERS = ("bench.handlers.result_handlers",)
 WARM_UP, ROUND_TRIPS, ORDERED_TASKS = 1000, 400, 500
+SINGLE_SUBMITS = 5000
 READ_S_MAX = 15.0
 TIMEOUT_S = 3600.0
 
@@ -41,6 +42,14 @@ def ordered_per_s(client: Client) -> float:
     return ORDERED_TASKS / (time.perf_counter() - started)
 
 
+def one_by_one_per_s(client: Client) -> float:
+    """Submit with one call per task from one thread, as `bench.peers.result_caller` does, and wait for all tasks."""
+    started = time.perf_counter()
+    handles = [client.submit("send", number) for number in range(SINGLE_SUBMITS)]
+    client.wait([handle.key for handle in handles], TIMEOUT_S)
+    return SINGLE_SUBMITS / (time.perf_counter() - started)
+
+
 def bulk_rates(client: Client, tasks: int) -> dict[str, float]:
     started = time.perf_counter()
     group = client.submit_many("send", zip(range(tasks)))
@@ -55,7 +64,8 @@ def bulk_rates(client: Client, tasks: int) -> dict[str, float]:
 
 def measure(kafka: str, directory: Path, tasks: int) -> dict[str, float]:
     with running_cluster(directory / "one", HANDLERS, kafka, nodes=1) as one:
-        found = {"round_trip_p50_ms": round_trip_ms(one.client), **bulk_rates(one.client, tasks)}
+        found = {"round_trip_p50_ms": round_trip_ms(one.client), "one_by_one_per_s": one_by_one_per_s(one.client)}
+        found |= bulk_rates(one.client, tasks)
     with running_cluster(directory / "three", HANDLERS, kafka) as three:
         found["round_trip_p50_ms_3_nodes"] = round_trip_ms(three.client)
         found["ordered_per_s_3_nodes"] = ordered_per_s(three.client)

@@ -78,7 +78,7 @@ RESULT_PEERS = {
 
 
 def result_figures(peer: Peer) -> dict[str, float]:
-    """Return the peer's round trip and bulk rate. Raises `PeerMissing`."""
+    """Return the peer's round trip and its rate with single submits. Raises `PeerMissing`."""
     program, *arguments = peer.worker.split()
     programs, directory = environment(program, peer.requirements), disk_directory(None)
     caller = [str(programs / "python"), "-m", "bench.peers.result_caller", peer.module, str(peer.tasks)]

@@ -22,7 +22,7 @@ def main() -> None:
     waits = [submit(number) for number in range(tasks)]
     waits[-1]()  # only the last result is read, which favors the peer
     rate = tasks / (time.perf_counter() - started)
-    print(json.dumps({"round_trip_p50_ms": 1000 * statistics.median(times_s[WARM_UP:]), "bulk_tasks_per_s": rate}))
+    print(json.dumps({"round_trip_p50_ms": 1000 * statistics.median(times_s[WARM_UP:]), "one_by_one_per_s": rate}))
 
 
 if __name__ == "__main__":
