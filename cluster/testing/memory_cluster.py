@@ -12,10 +12,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
+from quorate.cluster.kafka.queries.search_cursor import parse_cursor
 from quorate.cluster.node.dependencies import job_graph
 from quorate.cluster.node.dependencies.reports import awaited_by, dependencies_view, dependents_view
 from quorate.cluster.node.descriptions import describe, describe_finished
-from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
+from quorate.cluster.node.history.history_search import HistorySearch, validate_filter
 from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.ordering.task_order import OrderTable

@@ -17,7 +17,15 @@ from quorate.cluster.kafka.access.clients import QUIET, new_consumer, next_messa
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.queries.lag import partitions_in
-from quorate.cluster.kafka.queries.span_reader import SpanReading, partition_of_message, rows_of, span_consumer
+from quorate.cluster.kafka.queries.search import (
+    Row,
+    assign_step,
+    partition_of_message,
+    poll_step,
+    row_of,
+    span_consumer,
+)
+from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.records import PartitionId, Span
@@ -30,8 +38,6 @@ PROPERTIES = QUIET | {
     "fetch.queue.backoff.ms": 10,  # by default, fetching pauses for a second whenever the local queue is full
     "reconnect.backoff.max.ms": 1_000,
 }
-
-Row = tuple[int, int, bytes, bytes]  # a record's offset, timestamp, key and value
 
 
 class Rows(NamedTuple):
@@ -56,25 +62,27 @@ class WholeTopics:
     ) -> None:
         topics, self._errors = sorted({topic for topic, _ in starts}), errors
         self._consumer = whole_topics_consumer(kafka, topics, timeout_s=timeout_s, starts=starts)
-        self._backlog: tuple[Consumer, SpanReading] | None = None
+        self._backlog: tuple[Consumer, Cursor] | None = None
         if backlog:
             consumer = span_consumer(kafka, group=reading_group(topics[0]))
             with suppress(KafkaException):
                 topic_metadata(consumer, topics, timeout_s)  # otherwise the first read starts a second later
-            self._backlog = consumer, SpanReading(consumer, backlog)
+            self._backlog = consumer, Cursor(backlog)
+            assign_step(*self._backlog)
 
     def poll(self) -> Iterator[Rows]:
         """Yield the new records, and then a part of the backlog."""
         if arrived := next_messages(self._consumer, 0 if self._backlog else POLL_S):
             records = self._errors.records(arrived)
             for partition, batch in groupby(records, partition_of_message):
-                rows = rows_of(list(batch))
+                rows = list(map(row_of, batch))
                 yield Rows(partition, rows, rows[-1][0] + 1, is_backlog=False)
         if self._backlog is not None:
-            consumer, reading = self._backlog
-            for partition, messages, span in reading.poll(BACKLOG_POLL_S):
-                yield Rows(partition, rows_of(messages), span.stop, is_backlog=True)
-            if not reading.remaining:
+            consumer, cursor = self._backlog
+            for partition, messages, span in poll_step(consumer, cursor, BACKLOG_POLL_S):
+                cursor.advance(partition, span.stop)
+                yield Rows(partition, list(map(row_of, messages)), span.stop, is_backlog=True)
+            if cursor.is_finished:
                 self._backlog = None
                 consumer.close()
 

@@ -12,109 +12,93 @@ checkpoint.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import Self
 
-from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, KafkaException, Message, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Message, TopicPartition
 from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
-from quorate.cluster.kafka.queries.lag import offsets_at, partitions_in
-from quorate.cluster.kafka.queries.span_reader import holds_checkpoint, read_spans, span_consumer
+from quorate.cluster.kafka.queries.lag import offsets_at
+from quorate.cluster.kafka.queries.search import Search, open_search
+from quorate.cluster.kafka.queries.search_cursor import Cursor
+from quorate.cluster.kafka.queries.span_reader import holds_checkpoint
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.errors import RecordError, Unavailable
+from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import find_checkpoint, parse_pointer
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import delay_group, delay_topics, tasks_topic
 
-Record = tuple[bytes | None, bytes | None]  # key and value
-
 
 class OpenRecords:
-    """The unfinished records of those `topics` that exist. Use it in a `with` block, on one thread.
+    """The unfinished records of the topics of a search, for one thread.
 
     The committed offsets come from three sources:
 
-    - For `topics`, from the consumer group `group`.
-    - For the `legacy` topics, also from `group`. If it has no offset for a partition, they come from the group that has
-      the same name as the topic.
-    - `other_groups` maps further consumer groups to their topics, which are read as well.
+    - `other_groups` maps consumer groups to some of the topics.
+    - For the remaining topics, they come from the group of the search's consumer.
+    - If that group has no offset for a partition of the `legacy` topics, it comes from the group that has the same name
+      as the topic.
 
-    All methods raise `Unavailable` when Kafka does not answer within `timeout_s`.
+    All methods raise `Unavailable` when Kafka does not answer within the search's timeout.
 
     Attributes:
         spans: The uncommitted span of every partition, even if it is empty.
+        cursor: The part of the spans that `batches` has not read.
+        total: The number of offsets in all spans, which is an upper bound for the unfinished records.
         records_read: The number of records fetched so far, including those that were skipped.
     """
 
     def __init__(
-        self,
-        kafka: KafkaAccess | str,
-        topics: Sequence[str],
-        *,
-        group: str,
-        timeout_s: float,
-        other_groups: Mapping[str, Sequence[str]] | None = None,
-        legacy: Sequence[str] = (),
+        self, kafka: KafkaAccess | str, search: Search, other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
     ) -> None:
-        self._access, self._timeout_s = KafkaAccess.of(kafka), timeout_s
-        self._consumer = span_consumer(kafka, group=group)
-        self.records_read = 0
+        self.search = search
         self._metadata: dict[PartitionId, str] = {}
-        try:
-            self.spans = self._find_spans([*topics, *legacy], other_groups or {}, legacy)
-        except (KafkaException, Unavailable) as error:
-            self._consumer.close()
-            why = error.args[0].str() if isinstance(error, KafkaException) else error
-            raise Unavailable(f"{topics[0]} cannot be read: {why}") from error
+        self.spans = self._find_spans(kafka, other_groups, legacy)
+        topics = dict.fromkeys(topic for topic, _ in self.spans)
+        self.cursor = Cursor(*({one: span for one, span in self.spans.items() if one[0] == topic} for topic in topics))
+        self.total = self.cursor.unread
+        self.records_read = 0
 
     @classmethod
-    def of_cluster(cls, kafka: KafkaAccess | str, prefix: str, timeout_s: float, *, delayed: bool = False) -> Self:
+    @contextmanager
+    def of_cluster(
+        cls, kafka: KafkaAccess | str, prefix: str, timeout_s: float, *, delayed: bool = False
+    ) -> Iterator[Self]:
         """Open the task topic, the legacy topics and, with `delayed`, the delay tiers."""
-        topic, tiers = tasks_topic(prefix), {delay_group(prefix): list(delay_topics(prefix))} if delayed else {}
-        return cls(kafka, [topic], group=topic, timeout_s=timeout_s, other_groups=tiers, legacy=legacy_topics(prefix))
+        topic, legacy, tiers = tasks_topic(prefix), legacy_topics(prefix), list(delay_topics(prefix)) if delayed else []
+        with open_search(kafka, [topic, *legacy, *tiers], timeout_s, group=topic) as search:
+            yield cls(kafka, search, {delay_group(prefix): tiers} if delayed else {}, legacy)
 
-    def __enter__(self) -> Self:
-        return self
+    @classmethod
+    @contextmanager
+    def of_tiers(cls, kafka: KafkaAccess | str, prefix: str, timeout_s: float) -> Iterator[Self]:
+        """Open only the delay tiers, from the shortest delay to the longest."""
+        with open_search(kafka, list(delay_topics(prefix)), timeout_s, group=delay_group(prefix)) as search:
+            yield cls(kafka, search, {}, ())
 
-    def __exit__(self, *_: object) -> None:
-        self._consumer.close()
-
-    @property
-    def total(self) -> int:
-        """The number of offsets in all spans, which is an upper bound for the unfinished records."""
-        return sum(span.stop - span.first for span in self.spans.values())
-
-    def read(self) -> Iterator[Sequence[Record]]:
-        """Yield the keys and values in batches, one topic after another."""
-        for _, messages in self.batches():
-            yield [(message.key(), message.value()) for message in messages]
-
-    def batches(self) -> Iterator[tuple[str, Sequence[Message]]]:
-        """Yield each batch with its topic, without checkpoints and the records that they show to be finished."""
-        for topic in dict.fromkeys(topic for topic, _ in self.spans):
-            spans = {partition: span for partition, span in self.spans.items() if partition[0] == topic}
-            finished = {partition: self._finished(partition) for partition in spans}
-            for partition, messages, _ in read_spans(self._consumer, spans, silence_s=self._timeout_s):
-                self.records_read += len(messages)
-                unfinished = [
-                    message
-                    for message in messages
-                    if (message.offset() or 0) not in finished[partition] and not holds_checkpoint(message)
-                ]
-                yield topic, unfinished
+    def batches(self, deadline: float = math.inf) -> Iterator[tuple[str, Sequence[Message]]]:
+        """Yield the batches of one topic after another, without checkpoints and the records that they show finished."""
+        finished = {partition: self._finished(partition) for partition in self.spans}
+        for partition, messages, _ in self.search.batches(self.cursor, deadline):
+            self.records_read += len(messages)
+            unfinished = [
+                message
+                for message in messages
+                if (message.offset() or 0) not in finished[partition] and not holds_checkpoint(message)
+            ]
+            yield partition[0], unfinished
 
     def _finished(self, partition: PartitionId) -> BitMap64:
         """Return the uncommitted offsets that a new owner would skip. Like the owner, ignore a damaged checkpoint."""
         pointer, span, finished = parse_pointer(self._metadata.get(partition, "")), self.spans[partition], BitMap64()
         # Use the checkpoint only if it covers some uncommitted offsets, and all of its records are still in the log.
         if pointer is not None and span.first < pointer.position and pointer.stop <= span.stop:
-            batches = read_spans(
-                self._consumer, {partition: Span(pointer.first, pointer.stop)}, silence_s=self._timeout_s
-            )
-            values = [one.value() or b"" for _, messages, _ in batches for one in messages if holds_checkpoint(one)]
+            cursor = Cursor({partition: Span(pointer.first, pointer.stop)})
+            values = [record.value for record in self.search.records(cursor, where=holds_checkpoint)]
             with suppress(RecordError):
                 checkpoint = find_checkpoint(pointer, values, span.first)
                 # Everything below the checkpoint's position is finished, except for the offsets that it lists.
@@ -124,18 +108,16 @@ class OpenRecords:
         return finished
 
     def _find_spans(
-        self, topics: Sequence[str], other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
+        self, kafka: KafkaAccess | str, other_groups: Mapping[str, Sequence[str]], legacy: Sequence[str]
     ) -> dict[PartitionId, Span]:
         """Return each partition's span from its committed offset to its end, and keep the commits' metadata."""
-        consumer, timeout_s = self._consumer, self._timeout_s
+        consumer, partitions, timeout_s = self.search.consumer, self.search.partitions, self.search.timeout_s
         other_topics = [topic for group_topics in other_groups.values() for topic in group_topics]
-        partitions = partitions_in(consumer, [*topics, *other_topics], timeout_s, self._access)
         begins = offsets_at(consumer, partitions, OFFSET_BEGINNING, timeout_s)
 
         # Ask the main group first. A `PartitionId` is a pair of a topic and a partition number.
-        commits = committed_offsets(
-            consumer, [TopicPartition(topic, number) for topic, number in partitions if topic in topics], timeout_s
-        )
+        in_main_group = [TopicPartition(topic, number) for topic, number in partitions if topic not in other_topics]
+        commits = committed_offsets(consumer, in_main_group, timeout_s)
 
         # Then ask the other groups. A legacy partition that has records, but no offset in the main group, is looked up
         # in the group that has its topic's name.
@@ -150,7 +132,7 @@ class OpenRecords:
             if end > begins[topic, number]:
                 partitions_by_group.setdefault(topic, []).append((topic, number))
         for group, group_partitions in partitions_by_group.items():
-            with closing(offsets_client(self._access, group)) as client:
+            with closing(offsets_client(kafka, group)) as client:
                 commits += committed_offsets(
                     client, [TopicPartition(*partition) for partition in group_partitions], timeout_s
                 )
@@ -163,9 +145,3 @@ class OpenRecords:
         committed = {partition: offset for partition, offset in committed.items() if offset <= ends[partition]}
         firsts = {partition: max(begins[partition], committed.get(partition, 0)) for partition in partitions}
         return {partition: Span(min(first, ends[partition]), ends[partition]) for partition, first in firsts.items()}
-
-
-def open_spans(kafka: KafkaAccess | str, prefix: str, timeout_s: float) -> dict[PartitionId, Span]:
-    """Return the uncommitted span of each partition of the task topic and the legacy topics. Raises `Unavailable`."""
-    with OpenRecords.of_cluster(kafka, prefix, timeout_s) as records:
-        return records.spans

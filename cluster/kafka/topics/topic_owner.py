@@ -14,8 +14,8 @@ from confluent_kafka.admin import AdminClient
 from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
+from quorate.cluster.kafka.queries.search import read_topic
 from quorate.cluster.kafka.queries.span_reader import has_had_records
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -38,8 +38,8 @@ class TopicOwner:
         """Return the current owner, if there is one. With `create`, a missing owner topic is created."""
         if create:
             ensure_topics(self._kafka, [self.topic])
-        with TopicSlice(self._kafka, self.topic, timeout_s=REQUEST_TIMEOUT_S) as topic:
-            return owner_of((record.offset, record.value) for record in topic.records("", {PARTITION: 0}))
+        records = read_topic(self._kafka, self.topic, REQUEST_TIMEOUT_S)
+        return owner_of((record.offset, record.value) for record in records if record.partition == PARTITION)
 
     def is_in_use(self, within_s: float) -> bool:
         """Return whether a node is still running on the topics after waiting up to `within_s` for it to stop.

@@ -24,13 +24,12 @@ import time
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from heapq import merge
 from itertools import groupby, islice
-from operator import attrgetter
 from typing import Protocol
 
 from quorate.cluster.clocks import seconds_left, wall_clock_ms
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
+from quorate.cluster.kafka.queries.search_cursor import Cursor, one_by_one, parse_cursor, starting_at
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dead_letters.bulk_settlement import HELD_BACK, BulkSettlement, in_order_of_death
 from quorate.cluster.node.dead_letters.dead_search import (
@@ -38,7 +37,6 @@ from quorate.cluster.node.dead_letters.dead_search import (
     DeadSearch,
     FoundDead,
     corrected,
-    first_offsets,
     retry_of_dead,
     validate_request,
 )
@@ -61,8 +59,6 @@ from quorate.consensus import ConsensusError, KeyService
 
 _log = logging.getLogger(__name__)
 
-SCAN_S = 3.0  # the longest that one call scans
-KAFKA_TIMEOUT_S = 3.0
 PAGE_TASKS_MAX = 1000
 SETTLED_TASKS_MAX = 4000  # per page of a retry or discard
 PAGE_BYTES_MAX = 8 * 1024 * 1024  # half of the maximum message size
@@ -219,10 +215,11 @@ class DeadTasks:
             return None
         count = self._count(unsettled.keys, [outcome] if outcome else FINAL_FAILURES)
         count += 0 if outcome else unsettled.invalid
-        search, until = self._search(dead_filter, min(limit, count)), time.monotonic() + min(SCAN_S, timeout_s / 4)
-        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(KAFKA_TIMEOUT_S, timeout_s))) as topic:
-            records = merge(*map(topic.newest_first, topic.ends), key=attrgetter("stored_ms"), reverse=True)
-            for scanned, record in enumerate(records if count else ()):
+        search, until = self._search(dead_filter, min(limit, count)), search_deadline(timeout_s / 4)
+        with open_search(self.kafka, [self.topic], page_timeout_s(timeout_s)) as topic:
+            cursor = Cursor(topic.bounds())
+            total = cursor.unread
+            for scanned, record in enumerate(topic.newest_first(cursor) if count else ()):
                 search.scan(record)
                 if search.size_bytes > PAGE_BYTES_MAX or (scanned > limit and time.monotonic() >= until):
                     return None
@@ -230,13 +227,12 @@ class DeadTasks:
                     break
             found = list(search.found.values())[::-1]
             omitted = count - len(found) if search.is_full else 0
-            return _ScanResult(found=found, cursor="", looked=topic.total, total=topic.total, omitted=omitted)
+            return _ScanResult(found=found, cursor="", looked=total, total=total, omitted=omitted)
 
     def _prepare(self, dead_filter: DeadFilter, cursor: str, timeout_s: float, verb: str = Verb.RETRY) -> None:
         """Validate a request, and catch up with the topic and the ledger. Raises `Refused`, `Unavailable`."""
         validate_request(dead_filter, verb)
-        if cursor and parse_place(cursor) is None:
-            raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
+        parse_cursor(cursor)  # only to validate it
         if not self.results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
             raise Unavailable(NOT_READ)
         # See every task that any node reports as dead. Without a quorum, continue with the local replica.
@@ -250,21 +246,19 @@ class DeadTasks:
         search = self._search(dead_filter, max(1, limit), submitted_before_ms)
         # If the filter names keys or places, start at their known offsets instead of reading everything.
         named = [*self.results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
-        start_offsets = first_offsets(named) if search.names_records else None
-        with TopicSlice(self.kafka, self.topic, timeout_s=max(0.5, min(KAFKA_TIMEOUT_S, timeout_s))) as topic:
+        with open_search(self.kafka, [self.topic], page_timeout_s(timeout_s)) as topic:
+            bounds = topic.bounds()
+            unread = Cursor(*one_by_one(starting_at(bounds, named) if search.names_records else bounds, cursor))
             # Connecting does not count, or a broker with slow logins would leave time for only one record per page.
-            next_cursor, until = "", time.monotonic() + min(SCAN_S, timeout_s / 2)
-            for record in topic.records(cursor, start_offsets):
+            for record in topic.records(unread, search_deadline(timeout_s / 2)):
                 search.scan(record)
-                if search.is_full or search.size_bytes > PAGE_BYTES_MAX or time.monotonic() >= until:
-                    next_cursor = f"{record.partition}:{record.offset + 1}"
+                if search.is_full or search.size_bytes > PAGE_BYTES_MAX:
                     break
-            return _ScanResult(
-                found=list(search.found.values()),
-                cursor=next_cursor,
-                looked=topic.count_before(next_cursor),
-                total=topic.total,
-            )
+        found, total = list(search.found.values()), Cursor(bounds).unread
+        if unread.is_finished and not search.is_full:
+            return _ScanResult(found=found, cursor="", looked=total, total=total)
+        looked = total - Cursor(*one_by_one(bounds, unread.place)).unread
+        return _ScanResult(found=found, cursor=unread.place, looked=looked, total=total)
 
     def _retry(
         self, found: Sequence[FoundDead], named: Sequence[int], bulk: BulkSettlement, who: str, deadline: float

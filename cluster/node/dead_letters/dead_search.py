@@ -14,7 +14,7 @@ may have succeeded later. So a task is returned only if the ledger has its outco
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -222,11 +222,6 @@ def retry_of_dead(envelope: Envelope, key: int, now_ms: int) -> Envelope:
         submitted_ms=now_ms,
         options={**options, RETRY_OF: key},
     )
-
-
-def first_offsets(positions: Iterable[tuple[int, int]]) -> dict[int, int]:
-    """Return the lowest offset of each partition among these (partition, offset) pairs."""
-    return dict(sorted(positions, reverse=True))
 
 
 def _key_or_zero(record: StoredRecord) -> int:

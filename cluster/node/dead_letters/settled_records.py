@@ -9,7 +9,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import open_search
+from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.kafka.topics.topic_admin import RecordDeleter
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.dead_search import FINAL_FAILURES, decode_task
@@ -58,12 +59,12 @@ class SettledRecords:
         self._follower.take_replaced()  # no offsets are kept between sweeps
         cutoff_ms = int((time.time() - self._kept_s) * 1000)
         first_kept_offsets: dict[tuple[str, int], int] = {}  # by topic and partition
-        with TopicSlice(self._kafka, self._topic, timeout_s=KAFKA_TIMEOUT_S) as topic:
-            for partition, (first_offset, _) in topic.ends.items():
-                for record in topic.records(cursor="", starts={partition: first_offset}):
+        with open_search(self._kafka, [self._topic], KAFKA_TIMEOUT_S) as search:
+            for partition, span in search.bounds().items():
+                for record in search.records(Cursor({partition: span})):
                     if record.stored_ms > cutoff_ms or self._is_unsettled(record):
                         break
-                    first_kept_offsets[self._topic, partition] = record.offset + 1
+                    first_kept_offsets[partition] = record.offset + 1
         if first_kept_offsets and self._follower.verify(KAFKA_TIMEOUT_S):
             self._deleter.delete_below(first_kept_offsets)
 

@@ -21,17 +21,16 @@ import math
 import threading
 import time
 from collections import OrderedDict
-from collections.abc import Callable, Collection, Mapping, Sequence
-from itertools import zip_longest
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import KafkaException, TopicPartition
 
 from quorate.cluster.clocks import seconds_left
-from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets
 from quorate.cluster.kafka.queries.lag import TopicEnds
-from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.kafka.queries.search import SEARCH_MAX_S, Search, search_deadline, span_consumer
+from quorate.cluster.kafka.queries.search_cursor import Cursor, side_by_side
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.delays.key_index import KeyIndex
 from quorate.cluster.node.ordering.bursts import BurstTable
@@ -45,7 +44,6 @@ from quorate.cluster.values.log.topics import DUE, delay_group, delay_topics
 from quorate.cluster.values.timing import WhenDue
 from quorate.consensus import KeyService
 
-FIND_S = 3.0  # the time limit of one lookup; less than a client's timeout for one node
 IDLE_TIMEOUT_S = 60.0
 INDEX_S = 1.0
 CACHE_KEYS_MAX = 50_000  # large enough that concurrent lookups do not evict one another's results
@@ -95,7 +93,7 @@ class DelayLookup:
         watch.on_rotated.append(self._is_rotated.set)
         self._read_lock = threading.Lock()
         self._ends: TopicEnds | None = None  # a client that reads the end offsets of the tiers
-        self._consumer: Consumer | None = None  # open only while lookups arrive
+        self._search: Search | None = None  # open only while lookups arrive
         self._index = KeyIndex()  # which offset ranges (spans) contain which keys
         self._cache: OrderedDict[int, Due] = OrderedDict()  # the newest last
         # For each key that a recent scan did not find, when that scan started.
@@ -106,7 +104,7 @@ class DelayLookup:
     def find(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Due], bool]:
         """Return the due times of those `keys` that are delayed, and whether the search was complete."""
         called_at = time.monotonic()
-        deadline = called_at + min(timeout_s, FIND_S)
+        deadline = search_deadline(timeout_s)
         self._waiting_keys.update(keys)  # the next scan also looks for these
         if not self._read_lock.acquire(timeout=max(0.0, deadline - called_at)):
             return {}, False
@@ -126,7 +124,7 @@ class DelayLookup:
 
     def records(self, keys: Collection[int], timeout_s: float) -> tuple[dict[int, Delayed], bool]:
         """Return the record of each key's latest attempt, even an overdue one, and whether the search was complete."""
-        deadline = time.monotonic() + min(timeout_s, FIND_S)
+        deadline = search_deadline(timeout_s)
         found: dict[int, Delayed] = {}
 
         def keep_latest(key: int, delayed: Delayed) -> bool:
@@ -161,10 +159,11 @@ class DelayLookup:
     def _forget(self) -> None:
         """Drop the index, the cache and the Kafka clients."""
         self._index, self._cache, self._last_lookup_at = KeyIndex(), OrderedDict(), math.inf
-        for client in (self._consumer, self._ends):
-            if client is not None:
-                client.close()
-        self._consumer = self._ends = None
+        if self._search is not None:
+            self._search.consumer.close()
+        if self._ends is not None:
+            self._ends.close()
+        self._search = self._ends = None
 
     def _fill_cache(self, keys: set[int], deadline: float) -> bool:
         """Scan for the keys that are not cached, trim the cache, and return whether the search was complete."""
@@ -173,7 +172,7 @@ class DelayLookup:
         for key in uncached:
             self._cache.pop(key, None)  # discard a stale entry
         is_complete = self._scan(set(uncached), self._cache_due_time, deadline)
-        self._not_found_at = {key: at for key, at in self._not_found_at.items() if at > now - FIND_S}
+        self._not_found_at = {key: at for key, at in self._not_found_at.items() if at > now - SEARCH_MAX_S}
         if is_complete:
             self._not_found_at |= dict.fromkeys(uncached - self._cache.keys(), now)
         characters = sum(len(due.traceback) for due in self._cache.values())
@@ -197,26 +196,30 @@ class DelayLookup:
         """
         self._last_lookup_at = time.monotonic()
         try:
-            consumer = self._consumer = self._consumer or self._new_consumer(deadline)
-            unindexed = self._unindexed_spans(consumer, deadline)
-            indexed = self._index.spans(missing)
-            # First read the indexed spans that contain the keys, one per partition at a time, and then the new records.
-            for spans in zip_longest(*indexed.values()):
-                next_spans = {partition: span for partition, span in zip(indexed, spans, strict=True) if span}
-                if not self._read(consumer, next_spans, missing, on_record, deadline):
-                    return False
-            return not missing or self._read(consumer, unindexed, missing, on_record, deadline, self._index.add)
+            if self._search is None:
+                consumer = span_consumer(self._kafka, group=self._group, saves_memory=True)
+                self._search = Search(consumer, self._topics, seconds_left(deadline), self._kafka)
+            unindexed = self._unindexed_spans(self._search, deadline)
+            # First read the indexed spans that contain the keys, and then the new records.
+            cursor = Cursor(*side_by_side(self._index.spans(missing)), unindexed)
+            for partition, messages, span in self._search.batches(cursor, deadline, is_strict=True):
+                keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
+                if keys and partition in unindexed and span.first >= unindexed[partition].first:
+                    self._index.add(partition, keys, span)
+                for key, message in zip(keys, messages, strict=True):
+                    if key in missing:
+                        with contextlib.suppress(RecordError):
+                            delayed = decode_delayed(message.value())
+                            if not self._is_replaced(record_id(key, delayed)) and on_record(key, delayed):
+                                missing.remove(key)
+                if not missing:
+                    return True
+            return cursor.is_finished
         except (KafkaException, Unavailable) as error:
             _log.debug("delays_not_looked_up why=%s", error)
             return False
 
-    def _new_consumer(self, deadline: float) -> Consumer:
-        consumer = span_consumer(self._kafka, group=self._group, saves_memory=True)
-        # Otherwise the consumer looks up the partition leaders only a second after it is asked to read.
-        topic_metadata(consumer, self._topics, seconds_left(deadline), self._kafka)
-        return consumer
-
-    def _unindexed_spans(self, consumer: Consumer, deadline: float) -> dict[PartitionId, Span]:
+    def _unindexed_spans(self, search: Search, deadline: float) -> dict[PartitionId, Span]:
         """Return each partition's span from its committed offset to its end, without the part that is indexed.
 
         A task can move to another tier during this call. Its new record is written before its old offset is committed.
@@ -226,40 +229,13 @@ class DelayLookup:
             self._ends = TopicEnds(self._kafka, self._topics)
         initial_ends = self._ends.read(seconds_left(deadline))
         nonempty = [TopicPartition(*partition) for partition, end in initial_ends.items() if end > 0]
-        committed = committed_offsets(consumer, nonempty, seconds_left(deadline))
+        committed = committed_offsets(search.consumer, nonempty, seconds_left(deadline))
         ends = self._ends.read(seconds_left(deadline))
         # A partition that was empty at first has no commit here, but a task may have moved into it since.
         starts = {(commit.topic, commit.partition): max(0, commit.offset) for commit in committed}
-        unindexed = {
+        return {
             partition: self._index.unread(partition, starts.get(partition, 0), end) for partition, end in ends.items()
         }
-        return {partition: span for partition, span in unindexed.items() if span.first < span.stop}
-
-    def _read(
-        self,
-        consumer: Consumer,
-        spans: Mapping[PartitionId, Span],
-        missing: set[int],
-        on_record: Callable[[int, Delayed], bool],
-        deadline: float,
-        add_to_index: Callable[[PartitionId, Sequence[int], Span], None] = lambda partition, keys, span: None,
-    ) -> bool:
-        """Read `spans` until no key is missing. Return False if the deadline passes first. Raises `Unavailable`."""
-        for partition, messages, span in read_spans(consumer, spans, silence_s=seconds_left(deadline)):
-            keys = [int.from_bytes(message.key() or b"", "big") for message in messages]
-            if keys:
-                add_to_index(partition, keys, span)
-            for key, message in zip(keys, messages, strict=True):
-                if key in missing:
-                    with contextlib.suppress(RecordError):
-                        delayed = decode_delayed(message.value())
-                        if not self._is_replaced(record_id(key, delayed)) and on_record(key, delayed):
-                            missing.remove(key)
-            if not missing:
-                return True
-            if time.monotonic() >= deadline:
-                return False
-        return True
 
     def _cache_due_time(self, key: int, delayed: Delayed) -> bool:
         """Cache the record's due time if it is in the future, and return whether the search for this key is over.

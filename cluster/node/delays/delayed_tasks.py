@@ -14,10 +14,11 @@ Both facts are looked up in the ledger through this node's `KeyService`.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator
 from typing import NamedTuple
 
-from quorate.cluster.kafka.queries.open_records import OpenRecords, Record
+from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.search import SEARCH_MAX_S, Row, row_of, search_deadline
 from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.queues.unfinished_pages import FirstTasks, Query, state_until_due
 from quorate.cluster.node.retries.retry_record import last_error
@@ -25,25 +26,17 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, RecordId, decode_delayed, record_id
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, decode_key, tenant_of
-from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.values.views import DelayedPage, DelayedView, UnfinishedPage
 from quorate.consensus import KeyService
 
-SCAN_S = 3.0  # a scan stops after this time
 TASKS_MAX = 1000  # per response
-RECORDS_MAX = 100_000  # a scan also stops after this many records, so that it does not delay the node's own work
+RECORDS_MAX = 100_000  # a scan stops after this many records, so that it does not delay the node's own work
 
 
 class _DelayedTask(NamedTuple):
     key: int  # the task's ID
     record: Delayed
     envelope: Envelope
-
-
-class _ScanResult(NamedTuple):
-    scanned: int  # the number of records that were read
-    total: int  # an upper bound for the number of waiting records in all tiers
-    is_complete: bool
 
 
 class DelayedTasks:
@@ -53,22 +46,23 @@ class DelayedTasks:
         self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService, is_replaced: Callable[[RecordId], bool]
     ) -> None:
         self._kafka, self._ledger, self._is_replaced = kafka, ledger, is_replaced
-        self._topics, self._group = list(delay_topics(prefix)), delay_group(prefix)
+        self._prefix = prefix
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:
         """Return the `limit` tasks that are due soonest, including retries, and the number that were found.
 
         An empty `handler` matches all handlers. Raises `Unavailable`.
         """
-        found: dict[int, DelayedView] = {}
-
-        def collect(tasks: Sequence[_DelayedTask]) -> None:
-            found.update((one.key, _view(one)) for one in tasks if handler in ("", one.envelope.handler))
-
-        scanned, total, _ = self._scan(collect, timeout_s)
+        deadline, found = search_deadline(timeout_s), dict[int, DelayedView]()
+        with OpenRecords.of_tiers(self._kafka, self._prefix, timeout_s) as tiers:
+            for tasks in self._scan(tiers, deadline):
+                found.update((one.key, _view(one)) for one in tasks if handler in ("", one.envelope.handler))
         soonest = sorted(found.values(), key=lambda one: one.due_ms)
         return DelayedPage(
-            tasks=tuple(soonest[: min(limit, TASKS_MAX)]), count=len(soonest), looked=scanned, total=total
+            tasks=tuple(soonest[: min(limit, TASKS_MAX)]),
+            count=len(soonest),
+            looked=tiers.records_read,
+            total=tiers.total,
         )
 
     def unfinished(self, query: Query, timeout_s: float) -> UnfinishedPage:
@@ -76,40 +70,34 @@ class DelayedTasks:
 
         Unlike `page`, this returns either delayed tasks or retries, as `query.state` selects. Raises `Unavailable`.
         """
-        collector = FirstTasks(query)
-
-        def collect(tasks: Sequence[_DelayedTask]) -> None:
-            collector.add(
-                query.view(key, envelope, record.queue, record.due_ms)
-                for key, record, envelope in tasks
-                if state_until_due(envelope) == query.state
-                and query.matches(envelope.handler, tenant_of(envelope.options))
-            )
-
-        scan = self._scan(collect, timeout_s)
-        return collector.page(is_complete=scan.is_complete)
+        deadline, collector = search_deadline(timeout_s), FirstTasks(query)
+        with OpenRecords.of_tiers(self._kafka, self._prefix, timeout_s) as tiers:
+            for tasks in self._scan(tiers, deadline):
+                collector.add(
+                    query.view(key, envelope, record.queue, record.due_ms)
+                    for key, record, envelope in tasks
+                    if state_until_due(envelope) == query.state
+                    and query.matches(envelope.handler, tenant_of(envelope.options))
+                )
+        return collector.page(is_complete=tiers.cursor.is_finished)
 
     def batches(self) -> Generator[dict[int, Envelope]]:
         """Yield all tasks that are not due, by key. Raises `Unavailable`."""
-        with OpenRecords(self._kafka, self._topics, group=self._group, timeout_s=SCAN_S) as tiers:
-            for records in tiers.read():
-                yield {one.key: one.envelope for one in self._waiting_tasks(records)}
+        with OpenRecords.of_tiers(self._kafka, self._prefix, SEARCH_MAX_S) as tiers:
+            for _, records in tiers.batches():
+                yield {one.key: one.envelope for one in self._waiting_tasks(map(row_of, records))}
 
-    def _scan(self, on_tasks: Callable[[Sequence[_DelayedTask]], None], timeout_s: float) -> _ScanResult:
-        """Pass the tasks that are not due to `on_tasks` in batches, until all are read or a limit is reached."""
-        deadline, scanned = time.monotonic() + min(timeout_s, SCAN_S), 0
-        with OpenRecords(self._kafka, self._topics, group=self._group, timeout_s=timeout_s) as tiers:
-            for records in tiers.read():
-                scanned += len(records)
-                on_tasks(self._waiting_tasks(records))
-                if time.monotonic() >= deadline or scanned >= RECORDS_MAX:
-                    return _ScanResult(scanned, tiers.total, scanned >= tiers.total)
-            return _ScanResult(scanned, tiers.total, True)
+    def _scan(self, tiers: OpenRecords, deadline: float) -> Iterator[list[_DelayedTask]]:
+        """Yield the tasks that are not due in batches, until all are read or a limit is reached."""
+        for _, records in tiers.batches(deadline):
+            yield self._waiting_tasks(map(row_of, records))
+            if tiers.records_read >= RECORDS_MAX:
+                return
 
-    def _waiting_tasks(self, records: Sequence[Record]) -> list[_DelayedTask]:
+    def _waiting_tasks(self, records: Iterable[Row]) -> list[_DelayedTask]:
         """Decode the records, without those that are due, replaced, executed or unreadable."""
         now_ms, found = time.time() * 1000, list[_DelayedTask]()
-        for raw_key, value in records:
+        for _, _, raw_key, value in records:
             try:
                 key, record = decode_key(raw_key), decode_delayed(value)
                 if record.due_ms <= now_ms:

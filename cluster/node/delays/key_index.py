@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 
 from pyroaring import BitMap64
 
+from quorate.cluster.kafka.queries.search_cursor import merge_nearby
 from quorate.cluster.values.log.records import PartitionId, Span
 
 CHUNK_RECORDS = 2_000  # a lookup reads a whole chunk, which takes a few milliseconds
@@ -57,13 +58,8 @@ class KeyIndex:
     def spans(self, keys: Collection[int]) -> dict[PartitionId, list[Span]]:
         """Return the offset ranges that contain these keys, in order. Nearby ranges are merged."""
         wanted = BitMap64(keys)
-        found: dict[PartitionId, list[Span]] = {}
-        for partition, chunks in self._chunks.items():
-            for chunk in chunks:
-                if not chunk.keys.isdisjoint(wanted):
-                    spans = found.setdefault(partition, [])
-                    first = chunk.first
-                    if spans and first - spans[-1].stop <= NEAR_RECORDS:
-                        first = spans.pop().first
-                    spans.append(Span(first, chunk.stop))
-        return found
+        found = {
+            partition: [Span(chunk.first, chunk.stop) for chunk in chunks if not chunk.keys.isdisjoint(wanted)]
+            for partition, chunks in self._chunks.items()
+        }
+        return {partition: merge_nearby(spans, NEAR_RECORDS) for partition, spans in found.items() if spans}

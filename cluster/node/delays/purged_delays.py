@@ -12,7 +12,8 @@ from contextlib import closing, suppress
 
 from pyroaring import BitMap64
 
-from quorate.cluster.node.delays.delay_lookup import FIND_S, DelayLookup
+from quorate.cluster.kafka.queries.search import SEARCH_MAX_S
+from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history import TaskHistory
@@ -79,7 +80,7 @@ class PurgedDelays:
 
     def _purged_among(self, keys: list[int]) -> list[int]:
         purged = []
-        records, _ = self._delays.records(keys, FIND_S)
+        records, _ = self._delays.records(keys, SEARCH_MAX_S)
         for key, delayed in records.items():
             with suppress(RecordError):  # the tier dead-letters an invalid record
                 if self._is_purged(decode_envelope(delayed.value)):

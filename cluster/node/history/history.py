@@ -12,22 +12,22 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
+from quorate.cluster.kafka.queries.search_cursor import Cursor, parse_cursor
 from quorate.cluster.kafka.writing.delivery_reports import Answer
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.node.history.history_search import HistorySearch, parse_cursor, validate_filter
+from quorate.cluster.node.history.history_search import HistorySearch, validate_filter
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.history_block import encode_blocks
+from quorate.cluster.values.log.records import Span
 from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import HistoryPage, TaskFilter
 
 PARTITION = 0
-SCAN_S = 3.0  # the longest that one call scans
 PAGE_RUNS_MAX = 500
 
 _log = logging.getLogger(__name__)
@@ -71,28 +71,26 @@ class TaskHistory:
         position = parse_cursor(cursor)
         if not self.is_kept:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
-        deadline = time.monotonic() + min(SCAN_S, timeout_s / 2)
+        deadline = search_deadline(timeout_s / 2)
         search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
         cursor_offset, rows_left = position or (None, 0)
-        # Read the blocks below this offset, or all if it is None. Include the cursor's block if it has runs left.
-        stop_offset = cursor_offset + 1 if cursor_offset is not None and rows_left else cursor_offset
-        with TopicSlice(self.kafka, self._topic, timeout_s=max(0.5, min(SCAN_S, timeout_s))) as topic:
-            log_start, log_end = topic.ends.get(PARTITION, (0, 0))
-            oldest_searched = log_end if stop_offset is None else min(stop_offset, log_end)
-            has_more = False
-            for record in topic.newest_first(PARTITION, stop_offset):
+        partition = self._topic, PARTITION
+        with open_search(self.kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
+            log_start, log_end = topic.bounds().get(partition, (0, 0))
+            # Include the cursor's block if it has runs left.
+            stop = log_end if cursor_offset is None else min(cursor_offset + bool(rows_left), log_end)
+            unread = Cursor({partition: Span(log_start, stop)})
+            for record in topic.newest_first(unread, deadline):
                 search.scan(record, rows_left if record.offset == cursor_offset else None)
-                oldest_searched = record.offset
-                if search.is_over:  # all older blocks are before the filter's time range
+                if search.is_over or search.is_full:
                     break
-                if search.is_full or time.monotonic() >= deadline:
-                    has_more = search.cursor != f"{log_start}:0"  # that cursor means that the oldest block is finished
-                    break
+        is_oldest_finished = search.cursor == f"{log_start}:0"
+        has_more = (search.is_full or not unread.is_finished) and not search.is_over and not is_oldest_finished
         return HistoryPage(
             runs=tuple(sorted(search.found, key=lambda run: run.ended_ms, reverse=True)),
             cursor=search.cursor if has_more else "",
             # The progress of the search over all pages so far: `looked` of `total` blocks.
-            looked=log_end - (oldest_searched if has_more else log_start),
+            looked=log_end - log_start - (unread.unread if has_more else 0),
             total=log_end - log_start,
             back_to_ms=search.back_to_ms,
             left_out=search.left_out,

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, RunState, decode_block
-from quorate.cluster.values.log.records import StoredRecord, parse_place
+from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.views import RunView, TaskFilter
 
 # Under high load, the history keeps only a sample of the runs in these states.
@@ -103,13 +103,6 @@ def validate_filter(chosen: TaskFilter) -> None:
     """Raise `Refused` if the filter names an unknown state."""
     if chosen.state not in ("", *RunState):
         raise Refused(f"unknown state {chosen.state[:20]!r}: use one of {', '.join(RunState)}")
-
-
-def parse_cursor(cursor: str) -> tuple[int, int] | None:
-    """Return a cursor's block offset and remaining rows, or None for the first page. Raises `Refused`."""
-    if (place := parse_place(cursor)) is None and cursor:
-        raise Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")
-    return place
 
 
 def _view(run: EndedRun, node: str) -> RunView:

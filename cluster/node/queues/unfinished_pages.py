@@ -18,6 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, Self
 
+from quorate.cluster.kafka.queries.search_cursor import invalid_cursor
 from quorate.cluster.node.descriptions import describe
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import Envelope
@@ -170,15 +171,11 @@ def parse_offsets(cursor: str) -> dict[str, int]:
     parts: Sequence[str] = cursor.split(",") if cursor else ()
     found = [match for part in parts if (match := _OFFSET.fullmatch(part))]
     if len(found) < len(parts) or len(cursor) > CURSOR_CHARACTERS_MAX:
-        raise _invalid(cursor)
+        raise invalid_cursor(cursor)
     return {match[1]: int(match[2]) for match in found}
 
 
 def _parse_position(cursor: str) -> Position:
     if (found := _POSITION.fullmatch(cursor or "0:0")) is None:
-        raise _invalid(cursor)
+        raise invalid_cursor(cursor)
     return int(found[1]), int(found[2])
-
-
-def _invalid(cursor: str) -> Refused:
-    return Refused(f"{cursor[:40]!r} is not a valid cursor: use an empty cursor for the first page")

@@ -8,11 +8,10 @@ has reserved to run.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Container, Sequence
-from contextlib import closing
 
-from quorate.cluster.kafka.queries.chosen_records import read_chosen
+from quorate.cluster.kafka.queries.search import open_search, partition_of_message, search_deadline
+from quorate.cluster.kafka.queries.search_cursor import Cursor, merge_nearby, side_by_side
 from quorate.cluster.node.queues.local_tasks import named_partition
 from quorate.cluster.node.queues.queue_messages import PartitionOffsets
 from quorate.cluster.node.queues.unfinished_pages import PAGE_BYTES_MAX, PartitionRows, Query, size_of
@@ -20,10 +19,11 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
 from quorate.cluster.values.formats.log_record import decode_logged
+from quorate.cluster.values.log.records import Span, StoredRecord
 from quorate.cluster.values.views import UnfinishedView
 from quorate.consensus import ClaimState, KeyService
 
-READ_TIME_MAX_S = 3.0
+GAP_RECORDS_MAX = 5000  # reading through a smaller gap is faster than seeking past it
 READ_BYTES_MAX = 4 * PAGE_BYTES_MAX
 
 
@@ -41,32 +41,34 @@ class WaitingTasks:
         `parts` has the offsets to read in each partition, and `running` the IDs of the tasks that are running. Reading
         ends early at a time or size limit, so each partition's result says in `stop` where the next page continues.
         """
+        if not parts:
+            return {}
+        deadline, free_bytes = search_deadline(timeout_s / 2), READ_BYTES_MAX
         requests = {named_partition(self._prefix, request.name): request for request in parts}
-        results = {partition: PartitionRows(stop=request.offsets[0]) for partition, request in requests.items()}
-        deadline = time.monotonic() + min(READ_TIME_MAX_S, timeout_s / 2)
-        free_bytes = READ_BYTES_MAX
-        offsets = {partition: request.offsets for partition, request in requests.items()}
-        with closing(read_chosen(self._kafka, offsets, timeout_s=timeout_s)) as records:
-            for partition, offset, key, value in records:
-                topic, _ = partition
-                result = results[partition]
-                request = requests[partition]
-                result.stop = offset + 1
-                result.has_more = request.has_more or offset < request.offsets[-1]
-                if (view := self._view(query, topic, key, value, running)) is not None:
-                    result.rows.append((offset, view))
+        results = {partition: PartitionRows(stop=request.offsets[-1] + 1) for partition, request in requests.items()}
+        wanted = {partition: set(request.offsets) for partition, request in requests.items()}
+        cursor = Cursor(*side_by_side({partition: _spans(request) for partition, request in requests.items()}))
+        with open_search(self._kafka, sorted({topic for topic, _ in requests}), timeout_s) as search:
+            for record in search.records(
+                cursor, deadline, where=lambda message: message.offset() in wanted[partition_of_message(message)]
+            ):
+                if (view := self._view(query, record, running)) is not None:
+                    results[record.topic, record.partition].rows.append((record.offset, view))
                     free_bytes -= size_of(view)
-                if free_bytes < 0 or time.monotonic() >= deadline:
+                if free_bytes < 0:
                     break
+        for partition, result in results.items():
+            if (next_offset := cursor.next_offset(partition)) is None:
+                result.has_more = requests[partition].has_more
+            else:
+                result.stop = next_offset
         return {request.name: results[partition] for partition, request in requests.items()}
 
-    def _view(
-        self, query: Query, topic: str, raw_key: bytes, record: bytes, running: Container[int]
-    ) -> UnfinishedView | None:
+    def _view(self, query: Query, record: StoredRecord, running: Container[int]) -> UnfinishedView | None:
         """Describe the task in a record. Return None if the record is invalid or the task is not waiting."""
         try:
-            key = decode_key(raw_key)  # the task's ID
-            queue, value = decode_logged(topic, record)
+            key = decode_key(record.key)  # the task's ID
+            queue, value = decode_logged(record.topic, record.value)
             envelope = decode_envelope(value)
         except RecordError:
             return None
@@ -84,3 +86,7 @@ class WaitingTasks:
             if needs_operator or is_replaced_by_retry:
                 return None
         return query.view(key, envelope, queue.priority)
+
+
+def _spans(request: PartitionOffsets) -> list[Span]:
+    return merge_nearby((Span(offset, offset + 1) for offset in request.offsets), GAP_RECORDS_MAX)

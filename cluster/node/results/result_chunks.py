@@ -11,8 +11,10 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
+from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.span_reader import read_whole_spans, span_consumer
+from quorate.cluster.kafka.queries.search import Row, Search, row_of, span_consumer
+from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES
 from quorate.cluster.node.results.result_index import Span
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -85,14 +87,18 @@ class ResultChunks:
         self._cache = {}
 
     def _fetch(self, by_partition: dict[int, Span], timeout_s: float) -> dict[Span, Chunk]:
-        ranges = {number: records.Span(first, stop) for number, first, stop in by_partition.values()}
+        found: dict[Span, list[Row]] = {span: [] for span in by_partition.values()}
+        cursor = Cursor({(self._topic, number): records.Span(first, stop) for number, first, stop in found})
+        with reading(f"topic {self._topic}"), self._consumer.use(timeout_s) as consumer:
+            for (_, number), messages, _ in Search(consumer, [self._topic], timeout_s).batches(cursor):
+                found[by_partition[number]] += map(row_of, messages)
         return {
-            by_partition[number]: {
-                int.from_bytes(key, "big"): StoredResult(message.timestamp()[1], message.value() or b"")
-                for message in sorted(messages, key=lambda each: each.value() != LOST_RESULT)  # the last one wins
-                if len(key := message.key() or b"") == KEY_BYTES and self._accepts(message.value() or b"")
+            span: {
+                int.from_bytes(key, "big"): StoredResult(at_ms, value)
+                for _, at_ms, key, value in sorted(rows, key=lambda row: row[-1] != LOST_RESULT)  # the last one wins
+                if len(key) == KEY_BYTES and self._accepts(value)
             }
-            for number, messages in read_whole_spans(self._consumer, self._topic, ranges, timeout_s).items()
+            for span, rows in found.items()
         }
 
 

@@ -17,8 +17,9 @@ from typing import TypeVar
 
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
-from quorate.cluster.kafka.consuming.whole_topics import Row, Rows, WholeTopics
+from quorate.cluster.kafka.consuming.whole_topics import Rows, WholeTopics
 from quorate.cluster.kafka.queries.lag import TopicEnds
+from quorate.cluster.kafka.queries.search import Row
 from quorate.cluster.kafka.topics.topic_admin import set_retention
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from quorate.cluster.clocks import seconds_left
-from quorate.cluster.kafka.access.clients import reading
 from quorate.cluster.kafka.queries.open_dependents import dependents_in
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.node.dead_letters.dead import NOT_READ
@@ -83,21 +82,18 @@ class Jobs:
         """Add the packed dependencies of each task's latest attempt to `found`, if wanted. Raises `Unavailable`."""
         kafka, timeout_s = self.settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
         attempts: dict[int, int] = {}
-        with (
-            reading("the tasks"),
-            OpenRecords.of_cluster(kafka, self.settings.prefix, timeout_s, delayed=True) as records,
-        ):
-            for topic, messages in records.batches():
+        with OpenRecords.of_cluster(kafka, self.settings.prefix, timeout_s, delayed=True) as records:
+            for topic, messages in records.batches(deadline):
                 for key, envelope in dependents_in(topic, messages):
                     if envelope.after >= attempts.get(key, 0):
                         attempts[key], found[key] = envelope.after, job_graph.packed_dependencies(envelope)
                         if not is_wanted(found[key]):
                             del found[key]
-                if time.monotonic() >= deadline and records.records_read < records.total:
-                    raise Unavailable(
-                        f"the search for dependents read only {records.records_read:,} of {records.total:,} records in "
-                        "time: use a longer timeout"
-                    )
+        if not records.cursor.is_finished:
+            raise Unavailable(
+                f"the search for dependents read only {records.records_read:,} of {records.total:,} records in "
+                "time: use a longer timeout"
+            )
 
     def _packed_of_dead(
         self, roots: Keys, dead_letters: Keys, deadline: float, keys: Sequence[int]

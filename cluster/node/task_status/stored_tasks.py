@@ -10,22 +10,19 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Mapping
-from contextlib import closing
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
 from quorate.cluster.clocks import seconds_left
-from quorate.cluster.kafka.queries.open_records import open_spans
-from quorate.cluster.kafka.queries.span_reader import read_spans, span_consumer
+from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.search import search_deadline
+from quorate.cluster.kafka.queries.search_cursor import Cursor, Step
 from quorate.cluster.kafka.writing.partitioner import key_group_size, partition_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import decode_logged, is_checkpoint
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.topics import tasks_topic
-
-SEARCH_MAX_S = 3.0
 
 
 class StoredTask(NamedTuple):
@@ -50,10 +47,10 @@ class StoredTasks:
                 that number in `Envelope.after`. If the wanted record is not found, an earlier one may be returned.
             timeout_s: The time limit, which is capped at `SEARCH_MAX_S`.
         """
-        deadline = time.monotonic() + min(timeout_s, SEARCH_MAX_S)
+        deadline = search_deadline(timeout_s)
         found: dict[int, StoredTask] = {}
-        if not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
-            return found, False
+        if not wanted or not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
+            return found, not wanted
         try:
             return found, self._search(wanted, found, deadline)
         finally:
@@ -62,27 +59,28 @@ class StoredTasks:
     def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
         """Add the records to `found`, and return whether the search finished before the deadline."""
         missing = {encode_key(key): key for key in wanted}
-        spans = open_spans(self._kafka, self._prefix, seconds_left(deadline))
-        partition_counts = Counter(topic for topic, _ in spans)
-        # The partition of each key in each topic.
-        expected = {
-            (topic, partition_of(key, key_group_size(topic), count))
-            for topic, count in partition_counts.items()
-            for key in missing
-        }
-        with closing(span_consumer(self._kafka, group=tasks_topic(self._prefix))) as consumer:
-            for partitions in (spans.keys() & expected, spans.keys() - expected):
-                chosen = {partition: spans[partition] for partition in partitions}
-                for (topic, _), messages, _ in read_spans(consumer, chosen, silence_s=seconds_left(deadline)):
-                    for message in messages:
-                        key = missing.get(message.key() or b"")
-                        if key is not None and (task := _decode(topic, message.value() or b"")) is not None:
-                            found[key] = task
-                            if task.envelope.after >= wanted[key]:
-                                del missing[encode_key(key)]
-                    if not missing or time.monotonic() >= deadline:
-                        return not missing
-        return True
+        with OpenRecords.of_cluster(self._kafka, self._prefix, seconds_left(deadline)) as stored:
+            cursor = _likeliest_first(stored.spans, missing)
+            for (topic, _), messages, _ in stored.search.batches(cursor, deadline, is_strict=True):
+                for message in messages:
+                    key = missing.get(message.key() or b"")
+                    if key is not None and (task := _decode(topic, message.value() or b"")) is not None:
+                        found[key] = task
+                        if task.envelope.after >= wanted[key]:
+                            del missing[encode_key(key)]
+                if not missing:
+                    return True
+        return cursor.is_finished
+
+
+def _likeliest_first(spans: Step, keys: Collection[bytes]) -> Cursor:
+    """Return a cursor that starts with the partition of each key in each topic."""
+    expected = {
+        (topic, partition_of(key, key_group_size(topic), count))
+        for topic, count in Counter(topic for topic, _ in spans).items()
+        for key in keys
+    }
+    return Cursor(*({one: spans[one] for one in part} for part in (spans.keys() & expected, spans.keys() - expected)))
 
 
 def _decode(topic: str, value: bytes) -> StoredTask | None:

@@ -18,7 +18,8 @@ from quorate.cluster.clocks import polling, wall_clock_ms
 from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.partition_bounds import BoundsReader, stamped_commits
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import open_search
+from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.kafka.topics.deleted_offsets import DeletedOffsets
 from quorate.cluster.kafka.topics.heartbeat import PARTITION
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
@@ -152,8 +153,10 @@ class DeletionAudit:
         ]
 
     def _read_records(self) -> None:
-        with TopicSlice(self._kafka, self._owner_topic, timeout_s=REQUEST_TIMEOUT_S) as topic:
-            records = topic.records("", {PARTITION: self._read_up_to})
+        partition = self._owner_topic, PARTITION
+        with open_search(self._kafka, [self._owner_topic], REQUEST_TIMEOUT_S) as search:
+            first, end = search.bounds().get(partition, (0, 0))
+            records = search.records(Cursor({partition: Span(max(first, self._read_up_to), end)}))
             recorded = [one for record in records for one in decode_deletions(record.value)]
             self._deletions = [*self._deletions, *unrecorded(self._deletions, recorded)][-DELETIONS_MAX:]
-            self._read_up_to = topic.ends.get(PARTITION, (0, 0))[1]
+            self._read_up_to = end

@@ -26,8 +26,8 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.open_dependents import dependents_in
 from quorate.cluster.kafka.queries.open_records import OpenRecords
-from quorate.cluster.kafka.queries.span_reader import newest_key
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import read_topic
+from quorate.cluster.kafka.queries.span_reader import record_keys
 from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.dependencies.links import Link, recorded_link
@@ -69,7 +69,7 @@ class LedgerRebuild:
         """Return the highest key that Kafka knows of, or 0. This reads all topics."""
         in_history = max((block.key_max for block in self._history()), default=0)
         topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
-        return max(in_history, newest_key(self._kafka, topics, timeout_s=KAFKA_TIMEOUT_S))
+        return max(in_history, max(record_keys(self._kafka, topics, KAFKA_TIMEOUT_S), default=0))
 
     def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
         """Reserve all old keys, and mark those whose outcome Kafka knows.
@@ -152,8 +152,7 @@ class LedgerRebuild:
                 yield decode_block(record.value)
 
     def _records(self, topic: str) -> Iterator[StoredRecord]:
-        with TopicSlice(self._kafka, topic, timeout_s=KAFKA_TIMEOUT_S) as reader:
-            yield from reader.records("")  # an empty cursor starts at the beginning
+        return read_topic(self._kafka, topic, KAFKA_TIMEOUT_S)
 
 
 def links_in(dead_topic_records: Iterable[StoredRecord]) -> Iterator[Link]:

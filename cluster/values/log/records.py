@@ -91,6 +91,7 @@ class StoredRecord(NamedTuple):
     stored_ms: int
     key: bytes
     value: bytes
+    topic: str = ""
 
     @property
     def place(self) -> str:

@@ -104,6 +104,7 @@ def test_a_task_that_moves_into_an_unused_partition_during_the_lookup_is_found(d
             return super().committed(*arguments, **options)
 
     assert delays.found(1) == delays.due(1)  # from now on, the partitions have leaders
-    delays.lookup._consumer.close()
-    delays.lookup._consumer = MovesTheTask({"bootstrap.servers": delays.kafka, "group.id": delay_group(delays.prefix)})
+    search = delays.lookup._search
+    search.consumer.close()
+    search.consumer = MovesTheTask({"bootstrap.servers": delays.kafka, "group.id": delay_group(delays.prefix)})
     assert delays.found(key) == delays.due(key)

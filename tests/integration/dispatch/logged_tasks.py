@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import read_topic
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_envelope
 from quorate.cluster.values.formats.log_record import decode_logged, header_of, is_checkpoint, queue_of
 from quorate.cluster.values.log.queues import QueueId
@@ -19,9 +19,8 @@ def task_record(envelope: Envelope, lane: str = DEFAULT_LANE) -> bytes:
 def logged_tasks(kafka: str, prefix: str) -> list[tuple[int, QueueId, Envelope]]:
     """Return the key, queue and envelope of every task in the task topic, including finished ones."""
     topic, found = tasks_topic(prefix), []
-    with TopicSlice(kafka, topic, timeout_s=WITHIN_S) as log:
-        for record in log.records(""):
-            if not is_checkpoint(record.value):
-                queue, envelope = decode_logged(topic, record.value)
-                found.append((int.from_bytes(record.key, "big"), queue, decode_envelope(envelope)))
+    for record in read_topic(kafka, topic, WITHIN_S):
+        if not is_checkpoint(record.value):
+            queue, envelope = decode_logged(topic, record.value)
+            found.append((int.from_bytes(record.key, "big"), queue, decode_envelope(envelope)))
     return found

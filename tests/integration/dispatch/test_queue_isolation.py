@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import open_search
+from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.node.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.values.errors import Exhausted
@@ -78,8 +79,9 @@ def store_in_doubt(cluster: QueuedCluster, keys: Sequence[int], folder: Path) ->
 
 
 def last_task_offset(cluster: QueuedCluster, partition: int) -> int:
-    with TopicSlice(cluster.kafka, cluster.topic, timeout_s=WITHIN_S) as log:
-        return next(record.offset for record in log.newest_first(partition) if not is_checkpoint(record.value))
+    with open_search(cluster.kafka, [cluster.topic], WITHIN_S) as log:
+        cursor = Cursor({(cluster.topic, partition): log.bounds()[cluster.topic, partition]})
+        return next(record.offset for record in log.newest_first(cursor) if not is_checkpoint(record.value))
 
 
 @pytest.mark.parametrize(

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorate import Client, DeadFilter
+from quorate.cluster.kafka.queries import search
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.dead_letters import dead
 from quorate.cluster.node.node import Node
 from quorate.cluster.node.retries.failure_log import LINES_PER_SECOND_MAX
 from quorate.cluster.server.api_server import ApiServer
@@ -60,7 +60,7 @@ def client(node: Node) -> Iterator[Client]:
 def test_a_corrected_retry_searches_past_an_empty_page(
     client: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dead, "SCAN_S", 0.0)  # as with a slow broker, each page ends after one record
+    monkeypatch.setattr(search, "SEARCH_MAX_S", 0.0)  # as with a slow broker, each page ends after one record
     tasks = client.submit_many("fails", [(str(tmp_path), str(tmp_path / "missing"))] * 20)
     tasks.wait(WITHIN_S)
     key = next(key for key in tasks.keys if not next(client.dead(DeadFilter(keys=(key,)))).tasks)

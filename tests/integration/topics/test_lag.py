@@ -10,7 +10,7 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.queries.open_records import open_spans
+from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
@@ -50,7 +50,8 @@ def test_a_legacy_topic_starts_at_its_old_offset_until_the_task_group_has_one(ka
     for group, topic, offset in ((tasks, tasks, 1), (old, old, 4), (both, both, 4), (tasks, both, 7)):
         commit(kafka, group, topic, offset)
 
-    spans = open_spans(kafka, topic_prefix, 20.0)
+    with OpenRecords.of_cluster(kafka, topic_prefix, 20.0) as records:
+        spans = records.spans
 
     assert len(spans) == 4 * PARTITIONS
     assert {topic: span for (topic, _), span in spans.items() if span.stop} == {

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import read_topic
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.node import Node
@@ -27,8 +27,7 @@ WITHIN_S = 60.0
 def records_by_key(kafka: str) -> Counter[bytes]:
     found = Counter[bytes]()
     for name in (tasks_topic("quorate"), *delay_topics("quorate")):
-        with TopicSlice(kafka, name, timeout_s=WITHIN_S) as topic:
-            found.update(record.key for record in topic.records("", dict.fromkeys(topic.ends, 0)))
+        found.update(record.key for record in read_topic(kafka, name, WITHIN_S))
     return found
 
 

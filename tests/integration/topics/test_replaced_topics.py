@@ -15,9 +15,9 @@ from confluent_kafka.cimpl import NewTopic
 
 from quorate import ResultGone, TaskDead
 from quorate.cluster.client.client import Client
-from quorate.cluster.kafka.queries.open_records import open_spans
+from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.search import read_topic
 from quorate.cluster.kafka.queries.span_reader import record_keys
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
@@ -109,7 +109,8 @@ def test_a_commit_without_a_stamp_is_ignored_if_it_lies_beyond_the_end(kafka: st
     ensure_topics(kafka, [topic])
     store(kafka, topic, range(1, 41))
     commit(kafka, topic, TopicPartition(topic, 0, 5000, "", 0))
-    assert open_spans(kafka, topic_prefix, WITHIN_S)[topic, 0] == (0, 40)
+    with OpenRecords.of_cluster(kafka, topic_prefix, WITHIN_S) as records:
+        assert records.spans[topic, 0] == (0, 40)
     with ScannedLog(kafka, topic_prefix) as log:
         assert log.open().start == 0
 
@@ -246,5 +247,4 @@ def test_order_and_debounce_keys_continue_after_the_topics_were_replaced_while_t
 
 
 def has_floor(kafka: str) -> bool:
-    with TopicSlice(kafka, results_topic("quorate"), timeout_s=WITHIN_S) as topic:
-        return any(record.key == DELETED_FLOOR_KEY for record in topic.records(""))
+    return any(record.key == DELETED_FLOOR_KEY for record in read_topic(kafka, results_topic("quorate"), WITHIN_S))

@@ -17,7 +17,7 @@ from confluent_kafka.admin import AdminClient, ConfigResource
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
-from quorate.cluster.kafka.queries.topic_slice import TopicSlice
+from quorate.cluster.kafka.queries.search import open_search
 from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
@@ -48,8 +48,8 @@ def quorate(*words: object) -> subprocess.CompletedProcess[str]:
 
 
 def ends_of(kafka: str, topic: str) -> dict[int, tuple[int, int]]:
-    with TopicSlice(kafka, topic, timeout_s=WITHIN_S) as whole:
-        return whole.ends
+    with open_search(kafka, [topic], WITHIN_S) as whole:
+        return {number: span for (_, number), span in whole.bounds().items()}
 
 
 def retention_of(kafka: str, topic: str) -> str:

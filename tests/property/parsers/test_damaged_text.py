@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 
 from quorate.cluster.client.submitting.json_tasks import parse_json, task_from_json
-from quorate.cluster.node.history.history_search import parse_cursor
+from quorate.cluster.kafka.queries.search_cursor import parse_cursor
 from quorate.cluster.values.configuration.addresses import bound_address, parse_addresses
 from quorate.cluster.values.configuration.api_roles import read_callers
 from quorate.cluster.values.configuration.durations import parse_duration

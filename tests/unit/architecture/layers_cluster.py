@@ -74,6 +74,7 @@ CORES = (
     "cluster/kafka/topics/deleted_offsets.py",
     "cluster/kafka/topics/topic_rules.py",
     "cluster/kafka/consuming/offset_window.py",
+    "cluster/kafka/queries/search_cursor.py",
     "cluster/kafka/writing/partitioner.py",
     "cluster/kubernetes/rollout.py",
     "cluster/rpc/key_runs.py",

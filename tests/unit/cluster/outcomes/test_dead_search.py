@@ -8,13 +8,7 @@ from types import MappingProxyType
 import pytest
 
 from quorate.cluster.node.dead_letters.bulk_settlement import HELD_ORDERS_MAX, BulkSettlement, in_order_of_death
-from quorate.cluster.node.dead_letters.dead_search import (
-    HISTORY,
-    RETRIED_KEYS_MAX,
-    DeadSearch,
-    first_offsets,
-    retry_of_dead,
-)
+from quorate.cluster.node.dead_letters.dead_search import HISTORY, RETRIED_KEYS_MAX, DeadSearch, retry_of_dead
 from quorate.cluster.node.dead_letters.settled_dead import PLACES_MAX, SettledDead
 from quorate.cluster.values.formats.dead_record import (
     Attempt,
@@ -142,10 +136,6 @@ def test_a_view_has_the_history_of_the_record_or_else_of_its_envelope() -> None:
 def test_a_retry_keeps_the_priority_where_it_is_known(topic: str, priority: str) -> None:
     value = encode_dead("E", encode_envelope(Envelope(handler="h", arguments=b"")), topic=topic)
     assert search(StoredRecord(0, 0, 1, encode_key(1), value)).found[1].priority == priority
-
-
-def test_a_search_starts_at_the_first_named_offset_of_each_partition() -> None:
-    assert first_offsets([(1, 7), (1, 3), (2, 0), (4, 9)]) == {1: 3, 2: 0, 4: 9}
 
 
 @pytest.mark.parametrize("text", ["", "1", "1:", ":1", "a:1", "1:-1", "1:1:1", "1" * 40 + ":1", "٣:1"])

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from quorate.cluster.node.history.history_search import LATE_MS, HistorySearch, parse_cursor
+from quorate.cluster.kafka.queries.search_cursor import parse_cursor
+from quorate.cluster.node.history.history_search import LATE_MS, HistorySearch
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.history_block import EndedRun, encode_block
 from quorate.cluster.values.log.records import StoredRecord
