@@ -90,19 +90,26 @@ class DeadIndex(Protocol):
     def has_read_all_dead(self, timeout_s: float) -> bool: ...
 
 
-@dataclass(eq=False)
 class DeadTasks:
     """The dead-letter calls of the API. Thread-safe. `producer` must use `acks=all`."""
 
-    kafka: KafkaAccess | str
-    topic: str
-    ledger: KeyService
-    results: DeadIndex
-    submits: Submits
-    producer: TaskProducer
-    others: OtherNodes
-
-    def __post_init__(self) -> None:
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        topic: str,
+        ledger: KeyService,
+        results: DeadIndex,
+        submits: Submits,
+        producer: TaskProducer,
+        others: OtherNodes,
+    ) -> None:
+        self._kafka = kafka
+        self._topic = topic
+        self._ledger = ledger
+        self._results = results
+        self._submits = submits
+        self._producer = producer
+        self._others = others
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
@@ -145,11 +152,11 @@ class DeadTasks:
     def retry_corrected(self, key: int, new_key: int, arguments: bytes, *, who: str, timeout_s: float) -> None:
         """Retry a dead task as `new_key`, with other arguments. Raises `Refused`, `Exhausted`, `Unavailable`."""
         deadline, value = time.monotonic() + timeout_s, link_value(key)
-        found, binding = self._find(key, deadline), self.ledger.binding(value)
+        found, binding = self._find(key, deadline), self._ledger.binding(value)
         if found and found[0].view.settled and binding is not None and binding.key == new_key and binding.confirmed:
             return  # a repeated request
         one, submit = corrected(found, key, arguments)
-        if isinstance(refusal := self.submits.prepare(submit), Submitted):
+        if isinstance(refusal := self._submits.prepare(submit), Submitted):
             if refusal.retry_after_s:
                 raise Exhausted(refusal.error or "", retry_after_s=refusal.retry_after_s)
             raise Refused(refusal.error)
@@ -157,7 +164,7 @@ class DeadTasks:
             raise Refused(record)
         left_s = max(0.1, deadline - time.monotonic())
         with ledger_errors(f"quorate dead show {key}"):
-            bound = self.ledger.bind(*retry_link(key, new_key, wall_clock_ms()), timeout_s=left_s).key
+            bound = self._ledger.bind(*retry_link(key, new_key, wall_clock_ms()), timeout_s=left_s).key
         if bound != new_key:
             raise Refused(
                 f"an earlier retry of task {key} has reserved the key {bound}, and may have other arguments: "
@@ -171,11 +178,11 @@ class DeadTasks:
     def counters(self) -> dict[str, int]:
         """`dead_open` is the number of dead tasks that were neither retried nor discarded."""
         count = self.unsettled_count()
-        return {**self._counters, "dead_open": self.others.directory().dead if count is None else count}
+        return {**self._counters, "dead_open": self._others.directory().dead if count is None else count}
 
     def unsettled_count(self) -> int | None:
         """Return the number of unsettled dead tasks, or None if this node has not read the dead-letter topic."""
-        if (unsettled := self.results.unsettled_dead()) is None:
+        if (unsettled := self._results.unsettled_dead()) is None:
             return None
         keys = unsettled.keys
         return len(keys) if len(keys) > COUNTED_KEYS_MAX else self._count(keys, FINAL_FAILURES)
@@ -184,15 +191,15 @@ class DeadTasks:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
         total, remaining = 0, iter(keys)
         while part := list(islice(remaining, COUNTED_PART_KEYS)):
-            total += sum(count for outcome, count in self.ledger.count_outcomes(part).items() if outcome in outcomes)
+            total += sum(count for outcome, count in self._ledger.count_outcomes(part).items() if outcome in outcomes)
         return total
 
     def _search(self, dead_filter: DeadFilter, limit: int, submitted_before_ms: int | None = None) -> DeadSearch:
         return DeadSearch(
             query=dead_filter,
             limit=limit,
-            outcome_of=lambda key: self.ledger.outcome(key) or "",
-            is_settled=self.results.is_settled,
+            outcome_of=lambda key: self._ledger.outcome(key) or "",
+            is_settled=self._results.is_settled,
             submitted_before_ms=submitted_before_ms,
         )
 
@@ -209,14 +216,14 @@ class DeadTasks:
 
     def _newest(self, dead_filter: DeadFilter, limit: int, timeout_s: float) -> _ScanResult | None:
         """Read the topic backward. Return None if the index cannot count the matches, or one page is not enough."""
-        unsettled, outcome = self.results.unsettled_dead(dead_filter.handler), dead_filter.outcome
+        unsettled, outcome = self._results.unsettled_dead(dead_filter.handler), dead_filter.outcome
         is_indexed = dead_filter == DeadFilter(handler=dead_filter.handler, outcome=outcome)
         if unsettled is None or not is_indexed or not 0 < limit <= PAGE_TASKS_MAX:
             return None
         count = self._count(unsettled.keys, [outcome] if outcome else FINAL_FAILURES)
         count += 0 if outcome else unsettled.invalid
         search, until = self._search(dead_filter, min(limit, count)), search_deadline(timeout_s / 4)
-        with open_search(self.kafka, [self.topic], page_timeout_s(timeout_s)) as topic:
+        with open_search(self._kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
             cursor = Cursor(topic.bounds())
             total = cursor.unread
             for scanned, record in enumerate(topic.newest_first(cursor) if count else ()):
@@ -233,11 +240,11 @@ class DeadTasks:
         """Validate a request, and catch up with the topic and the ledger. Raises `Refused`, `Unavailable`."""
         validate_request(dead_filter, verb)
         parse_cursor(cursor)  # only to validate it
-        if not self.results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
+        if not self._results.has_read_all_dead(min(timeout_s, CATCH_UP_S)):
             raise Unavailable(NOT_READ)
         # See every task that any node reports as dead. Without a quorum, continue with the local replica.
         with suppress(ConsensusError, TimeoutError):
-            self.ledger.barrier(timeout_s=min(timeout_s, CATCH_UP_S))
+            self._ledger.barrier(timeout_s=min(timeout_s, CATCH_UP_S))
 
     def _scan(
         self, dead_filter: DeadFilter, cursor: str, limit: int, timeout_s: float, submitted_before_ms: int | None = None
@@ -245,8 +252,8 @@ class DeadTasks:
         """Search the topic from `cursor` until the page is full or time is up. Raises `Unavailable`."""
         search = self._search(dead_filter, max(1, limit), submitted_before_ms)
         # If the filter names keys or places, start at their known offsets instead of reading everything.
-        named = [*self.results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
-        with open_search(self.kafka, [self.topic], page_timeout_s(timeout_s)) as topic:
+        named = [*self._results.dead_positions(dead_filter.keys), *filter(None, map(parse_place, dead_filter.places))]
+        with open_search(self._kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
             bounds = topic.bounds()
             unread = Cursor(*one_by_one(starting_at(bounds, named) if search.names_records else bounds, cursor))
             # Connecting does not count, or a broker with slow logins would leave time for only one record per page.
@@ -278,7 +285,7 @@ class DeadTasks:
                 views.append(one.settled_view(error=topic_and_record))
             else:
                 retries.append((one, *topic_and_record))
-        new_keys = self.submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
+        new_keys = self._submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
         return views + self._store_retries(retries, new_keys, bulk.hold_back_after, who, deadline)
 
     def _store_retries(
@@ -290,13 +297,13 @@ class DeadTasks:
             for key, (one, topic, record) in zip(new_keys, retries, strict=True)
         ]
         left_s = max(0.1, deadline - time.monotonic())
-        stored = bind_and_store(self.ledger, self.producer, tasks, timeout_s=left_s, must_confirm=True)
+        stored = bind_and_store(self._ledger, self._producer, tasks, timeout_s=left_s, must_confirm=True)
         aliases = [
             AliasRow(one.alias, result.key, wall_clock_ms())
             for (one, _, _), result in zip(retries, stored, strict=True)
             if one.alias and result.error is None
         ]
-        alias_error = assign_aliases(self.ledger, aliases, deadline)
+        alias_error = assign_aliases(self._ledger, aliases, deadline)
         settled, views = [], []
         for (one, _, _), result in zip(retries, stored, strict=True):
             if alias_error and one.alias and result.error is None:
@@ -310,7 +317,7 @@ class DeadTasks:
 
     def _dead_letters(self) -> Keys:
         """Return the keys that have an unsettled record. Raises `Unavailable`."""
-        if (unsettled := self.results.unsettled_dead()) is None:
+        if (unsettled := self._results.unsettled_dead()) is None:
             raise Unavailable(NOT_READ)
         return unsettled.keys
 
@@ -319,10 +326,10 @@ class DeadTasks:
         envelope = one.envelope
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
-        envelope = replace(envelope, handler=self.submits.resolve_rename(envelope.handler))
-        envelope = awaiting_retries(envelope, self.ledger, dead_letters, retried_with_it)
+        envelope = replace(envelope, handler=self._submits.resolve_rename(envelope.handler))
+        envelope = awaiting_retries(envelope, self._ledger, dead_letters, retried_with_it)
         try:
-            prepared = self.submits.prepare_retry(retry_of_dead(envelope, one.view.key, wall_clock_ms()), one.priority)
+            prepared = self._submits.prepare_retry(retry_of_dead(envelope, one.view.key, wall_clock_ms()), one.priority)
         except RecordError as error:
             return str(error)
         return (prepared.error or prepared.code) if isinstance(prepared, Submitted) else prepared
@@ -342,9 +349,9 @@ class DeadTasks:
                     verb=verb, place=one.view.place, who=who or "unknown", at_ms=at_ms, new_key=new_key
                 )
                 records.append(
-                    (self.topic, encode_key(one.view.key) if one.view.key else b"", encode_settlement(settlement))
+                    (self._topic, encode_key(one.view.key) if one.view.key else b"", encode_settlement(settlement))
                 )
-            reasons += self.producer.produce_many(records, timeout_s=seconds_left(deadline), partition=partition)
+            reasons += self._producer.produce_many(records, timeout_s=seconds_left(deadline), partition=partition)
         stored_count = sum(reason is None for reason in reasons)
         with self._lock:
             self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += stored_count

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from pyroaring import BitMap64
 
@@ -29,11 +29,11 @@ class _Chunk:
     keys: BitMap64
 
 
-@dataclass(slots=True)
 class KeyIndex:
     """The chunks of each partition. Not thread-safe."""
 
-    _chunks: dict[PartitionId, deque[_Chunk]] = field(default_factory=dict)
+    def __init__(self) -> None:
+        self._chunks: dict[PartitionId, deque[_Chunk]] = {}
 
     def __len__(self) -> int:
         """Return the number of indexed records."""

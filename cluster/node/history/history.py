@@ -13,7 +13,6 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, parse_cursor
@@ -33,49 +32,55 @@ PAGE_RUNS_MAX = 500
 _log = logging.getLogger(__name__)
 
 
-@dataclass(eq=False)
 class TaskHistory:
     """The run history, if `is_kept` enables it. Thread-safe. Call `store` once a second and after the last run."""
 
-    kafka: KafkaAccess | str
-    prefix: str
-    producer: TaskProducer
-    history_buffer: HistoryBuffer
-    node: str
-    is_kept: bool
-
-    def __post_init__(self) -> None:
-        self._topic, self._store_lock = history_topic(self.prefix), threading.Lock()
+    def __init__(
+        self,
+        kafka: KafkaAccess | str,
+        prefix: str,
+        producer: TaskProducer,
+        history_buffer: HistoryBuffer,
+        node: str,
+        is_kept: bool,
+    ) -> None:
+        self._kafka = kafka
+        self._topic = history_topic(prefix)
+        self._producer = producer
+        self._history_buffer = history_buffer
+        self._node = node
+        self._is_kept = is_kept
+        self._store_lock = threading.Lock()
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
         """Write to Kafka the runs that have ended since the last call."""
         with self._store_lock:
-            runs, left_out = self.history_buffer.take()
+            runs, left_out = self._history_buffer.take()
             self.counters["history_runs"] += len(runs)
             self.counters["history_left_out"] += left_out
-        for block in encode_blocks(self.node, runs, left_out):
-            self.producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
+        for block in encode_blocks(self._node, runs, left_out):
+            self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:
         """Record that the tasks with these keys were cancelled, without waiting for the next periodic `store`.
 
         If the Raft state is lost, it is rebuilt from Kafka, where the history is the only trace of a cancellation.
         """
-        self.history_buffer.record_cancelled(keys)
+        self._history_buffer.record_cancelled(keys)
         self.store()
 
     def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
         validate_filter(run_filter)
         position = parse_cursor(cursor)
-        if not self.is_kept:
+        if not self._is_kept:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
         deadline = search_deadline(timeout_s / 2)
         search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
         cursor_offset, rows_left = position or (None, 0)
         partition = self._topic, PARTITION
-        with open_search(self.kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
+        with open_search(self._kafka, [self._topic], page_timeout_s(timeout_s)) as topic:
             log_start, log_end = topic.bounds().get(partition, (0, 0))
             # Include the cursor's block if it has runs left.
             stop = log_end if cursor_offset is None else min(cursor_offset + bool(rows_left), log_end)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import lru_cache, partial
 
 from quorate.cluster.clocks import seconds_left
@@ -32,25 +31,25 @@ LISTS_CACHED = 64  # the tasks of one `submit_many` have the same dependencies
 DEAD_RECORDS_MAX = 200  # read together; each can have a megabyte
 
 
-@dataclass(eq=False)
 class Jobs:
     """Finds the dependents and the dead dependencies of tasks. Thread-safe."""
 
-    settings: NodeSettings
-    ledger: KeyService
-    results: ResultReader
+    def __init__(self, settings: NodeSettings, ledger: KeyService, results: ResultReader) -> None:
+        self._settings = settings
+        self._ledger = ledger
+        self._results = results
 
     def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """See `job_graph.all_dependents`. Raises `Unavailable` unless the search is complete."""
         found: dict[int, bytes] = {}
         self._read_dependents(found, time.monotonic() + timeout_s, bool)
         self._catch_up()
-        return job_graph.all_dependents(keys, self._unfinished(found), self.ledger)
+        return job_graph.all_dependents(keys, self._unfinished(found), self._ledger)
 
     def direct_dependents(self, key: int, *, timeout_s: float) -> DependentsView:
         """Return the tasks that wait for `key`, as far as they were found in time."""
         found, is_complete = dict[int, bytes](), False
-        has_key = lru_cache(LISTS_CACHED)(lambda packed: key in job_graph.current_keys(packed, self.ledger))
+        has_key = lru_cache(LISTS_CACHED)(lambda packed: key in job_graph.current_keys(packed, self._ledger))
         with suppress(Unavailable):
             self._read_dependents(found, time.monotonic() + timeout_s, has_key)
             is_complete = True
@@ -60,29 +59,29 @@ class Jobs:
         """See `job_graph.dead_dependencies`. Raises `Unavailable`."""
         deadline = time.monotonic() + timeout_s
         self._catch_up()
-        unsettled = self.results.unsettled_dead() if self.results.has_read_all_dead(timeout_s / 2) else None
+        unsettled = self._results.unsettled_dead() if self._results.has_read_all_dead(timeout_s / 2) else None
         if unsettled is None:
             raise Unavailable(NOT_READ)
         # A task that is not dead has no dead record. One that was already retried still leads to its dependencies.
         read = partial(self._packed_of_dead, {*keys}, unsettled.keys, deadline)
-        return job_graph.dead_dependencies(keys, read, self.ledger)
+        return job_graph.dead_dependencies(keys, read, self._ledger)
 
     def _catch_up(self) -> None:
         """Wait for the newest links and outcomes. Raises `Unavailable`."""
         try:
-            self.ledger.barrier(timeout_s=BARRIER_S)
+            self._ledger.barrier(timeout_s=BARRIER_S)
         except (ConsensusError, TimeoutError):
             raise Unavailable("no quorum responded in time: try again") from None
 
     def _unfinished(self, found: dict[int, bytes]) -> dict[int, bytes]:
-        executed = self.ledger.executed(list(found))
+        executed = self._ledger.executed(list(found))
         return {key: packed for (key, packed), is_over in zip(found.items(), executed, strict=True) if not is_over}
 
     def _read_dependents(self, found: dict[int, bytes], deadline: float, is_wanted: Callable[[bytes], bool]) -> None:
         """Add the packed dependencies of each task's latest attempt to `found`, if wanted. Raises `Unavailable`."""
-        kafka, timeout_s = self.settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
+        kafka, timeout_s = self._settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
         attempts: dict[int, int] = {}
-        with OpenRecords.of_cluster(kafka, self.settings.prefix, timeout_s, delayed=True) as records:
+        with OpenRecords.of_cluster(kafka, self._settings.prefix, timeout_s, delayed=True) as records:
             for topic, messages in records.batches(deadline):
                 for key, envelope in dependents_in(topic, messages):
                     if envelope.after >= attempts.get(key, 0):
@@ -101,7 +100,7 @@ class Jobs:
         keys, found = [key for key in keys if key in roots or key in dead_letters], dict[int, bytes]()
         for first in range(0, len(keys), DEAD_RECORDS_MAX):
             part = keys[first : first + DEAD_RECORDS_MAX]
-            records = self.results.dead_records(part, seconds_left(deadline))
+            records = self._results.dead_records(part, seconds_left(deadline))
             if time.monotonic() >= deadline or any(key in dead_letters and key not in records for key in part):
                 raise Unavailable("the dead tasks of the job could not be read in time: use a longer timeout")
             for key, record in records.items():

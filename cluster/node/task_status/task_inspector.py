@@ -24,7 +24,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
@@ -62,7 +62,6 @@ DEPENDENTS_S = 2.0  # the longest search for dependents
 DESCRIBE_S = 3.0  # the longest search for descriptions
 
 
-@dataclass(eq=False)
 class TaskInspector:
     """Implements `quorate explain`, and finds the descriptions of tasks. Thread-safe.
 
@@ -79,16 +78,29 @@ class TaskInspector:
         deletions: Returns the deletions of unfinished tasks that may have included a task.
     """
 
-    context: NodeContext
-    flow: FlowThread
-    tasks: NodeTasks
-    delays: DelayLookup
-    stored: StoredTasks
-    history: TaskHistory
-    submits: Submits
-    peers: PeerQueries
-    jobs: Jobs
-    deletions: Callable[[int], Sequence[Deletion]]
+    def __init__(
+        self,
+        context: NodeContext,
+        flow: FlowThread,
+        tasks: NodeTasks,
+        delays: DelayLookup,
+        stored: StoredTasks,
+        history: TaskHistory,
+        submits: Submits,
+        peers: PeerQueries,
+        jobs: Jobs,
+        deletions: Callable[[int], Sequence[Deletion]],
+    ) -> None:
+        self._context = context
+        self._flow = flow
+        self._tasks = tasks
+        self._delays = delays
+        self._stored = stored
+        self._history = history
+        self._submits = submits
+        self._peers = peers
+        self._jobs = jobs
+        self._deletions = deletions
 
     def explain(self, key: int, *, utc_offset_s: int, with_dependents: bool, timeout_s: float) -> ExplainView:
         """Explain the state of the task whose ID is `key`. Raises `Refused`, `Unavailable`."""
@@ -99,27 +111,27 @@ class TaskInspector:
                 f"utc_offset_s must be between -{UTC_OFFSET_MAX_S} and {UTC_OFFSET_MAX_S}, not {utc_offset_s}"
             )
         deadline = time.monotonic() + timeout_s
-        [status] = self.tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
-        facts = TaskFacts(status=status, now_ms=wall_clock_ms(), has_leader=self.context.ledger.leader() is not None)
+        [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
+        facts = TaskFacts(status=status, now_ms=wall_clock_ms(), has_leader=self._context.ledger.leader() is not None)
         facts = self._with_dependencies(self._with_record(facts, deadline), deadline)
         runs = self._runs(key, facts.submitted_ms, deadline)
         envelope = facts.envelope
-        if status.state is TaskState.DEAD and (dead := self.tasks.dead_records([key], deadline).get(key)):
+        if status.state is TaskState.DEAD and (dead := self._tasks.dead_records([key], deadline).get(key)):
             with suppress(RecordError):
                 envelope = decode_envelope(dead.value)
                 facts = replace(facts, description=describe_dead(envelope, dead))
         if runs and facts.description is None:
             facts = replace(facts, description=describe_finished(runs[-1]))
-        facts = self._with_rules(replace(facts, runs=runs, deletions=self.deletions(key)))
+        facts = self._with_rules(replace(facts, runs=runs, deletions=self._deletions(key)))
         if envelope is not None:
-            facts = replace(facts, dependencies=dependencies_view(envelope, self.context.ledger, self._count))
+            facts = replace(facts, dependencies=dependencies_view(envelope, self._context.ledger, self._count))
         if with_dependents and status.state not in IN_HISTORY:
             search_s = min(DEPENDENTS_S, seconds_left(deadline) / 2)
-            facts = replace(facts, dependents=self.jobs.direct_dependents(key, timeout_s=search_s))
-        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self.context.settings.name)
+            facts = replace(facts, dependents=self._jobs.direct_dependents(key, timeout_s=search_s))
+        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._context.settings.name)
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(
-            (node.api for node in self.context.others.news() if runs_elsewhere and node.name == status.node), ""
+            (node.api for node in self._context.others.news() if runs_elsewhere and node.name == status.node), ""
         )
         return replace(explain_view(facts, utc_offset_s), ask=running_node_api)
 
@@ -131,21 +143,21 @@ class TaskInspector:
             return [one.key for one in statuses if one.state in states and one.key not in found]
 
         for key in missing(TaskState.RUNNING):
-            if (envelope := self.flow.envelope(key)) and (origin := self.flow.origin(key)):
+            if (envelope := self._flow.envelope(key)) and (origin := self._flow.origin(key)):
                 found[key] = describe(envelope, origin.queue.priority)
         with suppress(Unavailable):
             found |= self._describe_dead(missing(TaskState.DEAD), deadline)
-            for key, record in self.delays.records(missing(*MAY_BE_DELAYED), seconds_left(deadline) / 2)[0].items():
+            for key, record in self._delays.records(missing(*MAY_BE_DELAYED), seconds_left(deadline) / 2)[0].items():
                 with suppress(RecordError):
                     found[key] = describe(decode_envelope(record.value), record.queue)
             if keys := set(missing(TaskState.RUNNING, *NOT_RUNNING)):
                 wanted = {one.key: _failed_attempts(one) for one in statuses if one.key in keys}
-                stored, _ = self.stored.find(wanted, seconds_left(deadline))
+                stored, _ = self._stored.find(wanted, seconds_left(deadline))
                 found |= {key: describe(envelope, queue.priority) for key, (queue, envelope) in stored.items()}
             cursor = ""
             while (finished := tuple(missing(*IN_HISTORY))) and time.monotonic() < deadline:
                 chosen = TaskFilter(keys=finished)
-                page = self.history.page(chosen, cursor=cursor, limit=len(finished), timeout_s=seconds_left(deadline))
+                page = self._history.page(chosen, cursor=cursor, limit=len(finished), timeout_s=seconds_left(deadline))
                 found |= {run.key: one for run in page.runs if (one := describe_finished(run))}
                 if not (cursor := page.cursor):
                     break
@@ -153,7 +165,7 @@ class TaskInspector:
 
     def _describe_dead(self, keys: Sequence[int], deadline: float) -> dict[int, TaskDescription]:
         found: dict[int, TaskDescription] = {}
-        for key, dead in self.tasks.dead_records(keys, deadline).items() if keys else ():
+        for key, dead in self._tasks.dead_records(keys, deadline).items() if keys else ():
             with suppress(RecordError):
                 found[key] = describe_dead(decode_envelope(dead.value), dead)
         return found
@@ -161,23 +173,23 @@ class TaskInspector:
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
-        envelope, origin = self.flow.envelope(status.key), self.flow.origin(status.key)
+        envelope, origin = self._flow.envelope(status.key), self._flow.origin(status.key)
         if envelope is None or origin is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
         facts = self._with_backlog(facts, origin.queue, envelope)
         place = None
         if status.state is TaskState.RUNNING:
             # `place` only reads: it returns the task's place in the executor, which is either queued or running.
-            place = self.context.executor.place(status.key, envelope.handler, envelope.kind)
+            place = self._context.executor.place(status.key, envelope.handler, envelope.kind)
         is_running = place is not None and place.running_s is not None
-        reasons = () if is_running else deciding([self.flow.reasons(origin.queue, status.key)])
+        reasons = () if is_running else deciding([self._flow.reasons(origin.queue, status.key)])
         return replace(facts, in_executor=place, reasons=reasons)
 
     def _with_record_from_kafka(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Search Kafka for the task's record, and add the facts from it."""
         status = facts.status
         # A record moves from a delay topic to the task topic. Search in that order, so that it is not missed in both.
-        delayed = self.delays.records({status.key}, seconds_left(deadline) / 2)[0].get(status.key)
+        delayed = self._delays.records({status.key}, seconds_left(deadline) / 2)[0].get(status.key)
         due_ms = 0
         if delayed is not None:
             with suppress(RecordError):
@@ -186,7 +198,7 @@ class TaskInspector:
         if status.due_ms > facts.now_ms:  # not due, so there is no need to search the task topic
             return facts
         try:
-            found, is_complete = self.stored.find({status.key: _failed_attempts(status)}, seconds_left(deadline))
+            found, is_complete = self._stored.find({status.key: _failed_attempts(status)}, seconds_left(deadline))
         except Unavailable:
             return replace(facts, is_search_complete=False)
         stored = found.get(status.key)
@@ -202,14 +214,14 @@ class TaskInspector:
 
     def _with_reasons(self, facts: TaskFacts, queue: QueueId, deadline: float) -> TaskFacts:
         """Add the reasons that the nodes have recorded for a queued task."""
-        replies = self.peers.ask(Why(queue, facts.status.key), seconds_left(deadline) / 2)
+        replies = self._peers.ask(Why(queue, facts.status.key), seconds_left(deadline) / 2)
         return replace(facts, reasons=deciding(reply.reasons for reply in replies.values()))
 
     def _with_backlog(self, facts: TaskFacts, queue: QueueId, envelope: Envelope) -> TaskFacts:
         """Add the task's record, its lane and that lane's backlog."""
-        lane = self.context.labels.lane_for(envelope.handler, envelope.kind).value
+        lane = self._context.labels.lane_for(envelope.handler, envelope.kind).value
         facts = _with_envelope(facts, envelope, queue.priority)
-        return replace(facts, tenant=queue.tenant, lane=lane, backlog=self.submits.backlog(lane))
+        return replace(facts, tenant=queue.tenant, lane=lane, backlog=self._submits.backlog(lane))
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
         """If the task waits for earlier tasks, add their number and the first one's status.
@@ -218,54 +230,57 @@ class TaskInspector:
         """
         # `_orders` lists task 12 as -12 until the task's record is confirmed to be in Kafka. Count such tasks too.
         unfinished = [
-            abs(task_id) for task_id in self.context.orders.keys_of(order).unfinished(self.context.ledger.executed)
+            abs(task_id) for task_id in self._context.orders.keys_of(order).unfinished(self._context.ledger.executed)
         ]
-        if (burst := self.context.orders.bursts.get(facts.status.key)) is not None and not burst.is_closed:
+        if (burst := self._context.orders.bursts.get(facts.status.key)) is not None and not burst.is_closed:
             unfinished.append(facts.status.key)  # a debounced task is listed only when its turn has come
         if facts.status.key not in unfinished[1:]:
             return facts
-        [first] = self.tasks.status(unfinished[:1], with_result=False, timeout_s=seconds_left(deadline))
+        [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=seconds_left(deadline))
         return replace(facts, waits_for=first, predecessors=unfinished.index(facts.status.key))
 
     def _with_dependencies(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """If the task waits for its dependencies, add the first of them. Busy workers and limits do not matter yet."""
-        awaited = None if facts.envelope is None else awaited_by(facts.envelope, self.context.ledger)
+        awaited = None if facts.envelope is None else awaited_by(facts.envelope, self._context.ledger)
         if awaited is None:
             return facts
         left_s = seconds_left(deadline)
-        statuses = self.tasks.status(awaited.keys, with_result=False, timeout_s=left_s / 4)
+        statuses = self._tasks.status(awaited.keys, with_result=False, timeout_s=left_s / 4)
         unseen = {one.key: 0 for one in statuses if one.state is TaskState.WAITING and not (one.attempt or one.error)}
         unsubmitted: list[int] = []
         with suppress(Unavailable):
-            found, is_complete = self.stored.find(unseen, left_s / 3) if unseen else ({}, False)
+            found, is_complete = self._stored.find(unseen, left_s / 3) if unseen else ({}, False)
             unsubmitted = [
-                key for key in unseen if is_complete and key not in found and not self.context.ledger.outcome(key)
+                key for key in unseen if is_complete and key not in found and not self._context.ledger.outcome(key)
             ]
         return replace(facts, awaited=awaited._replace(statuses=statuses, unsubmitted=unsubmitted), reasons=())
 
     def _count(self, keys: Sequence[range]) -> TaskCounts:
-        return self.tasks.count(keys, only_finished=False)[0]
+        return self._tasks.count(keys, only_finished=False)[0]
 
     def _with_rules(self, facts: TaskFacts) -> TaskFacts:
         """Add the pauses and purges that apply to the task, and the longest-running task in its lane on this node."""
-        limits, handler, key = self.context.limits.state(), facts.handler, facts.status.key
-        lane = Lane(facts.lane) if facts.lane else self.context.labels.lane_for(handler, "")
+        limits, handler, key = self._context.limits.state(), facts.handler, facts.status.key
+        lane = Lane(facts.lane) if facts.lane else self._context.labels.lane_for(handler, "")
         tenants = {*limits.paused_names(Kind.TENANT), *limits.purge_times(Kind.TENANT)}
         own_tenant = [f"tenant:{name}" for name in tenants if tenant_digest(name) == facts.tenant]
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
         place = facts.in_executor
-        if place is None and facts.envelope is not None and handler in self.context.executor.handlers:
-            place = self.context.executor.place(key, handler, facts.envelope.kind)  # has the lane even without the task
+        if place is None and facts.envelope is not None and handler in self._context.executor.handlers:
+            place = self._context.executor.place(
+                key, handler, facts.envelope.kind
+            )  # has the lane even without the task
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
-        doubt = self.context.ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
+        doubt = self._context.ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
         return replace(
             facts,
             paused=_commands_about(limits.paused.values(), subjects),
             purged=_commands_about(limits.purged.values(), subjects),
-            is_handler_known=handler in self.context.executor.handlers or self.context.others.directory().has(handler),
+            is_handler_known=handler in self._context.executor.handlers
+            or self._context.others.directory().has(handler),
             longest_running=next(
-                (task for task in self.context.executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
+                (task for task in self._context.executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
             ),
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
         )
@@ -278,7 +293,7 @@ class TaskInspector:
         run_filter = TaskFilter(keys=(key,))
         try:
             if not submitted_ms:
-                newest = self.history.page(
+                newest = self._history.page(
                     run_filter, cursor="", limit=1, timeout_s=max(0.5, deadline - time.monotonic())
                 )
                 if not newest.runs or not newest.cursor:
@@ -286,7 +301,7 @@ class TaskInspector:
                 submitted_ms = newest.runs[0].submitted_ms
             run_filter = replace(run_filter, since_ms=max(0, submitted_ms - CLOCK_SKEW_MS))
             left_s = max(0.5, deadline - time.monotonic())
-            return self.history.page(run_filter, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
+            return self._history.page(run_filter, cursor="", limit=RUNS_MAX, timeout_s=left_s).runs
         except Unavailable:
             return ()
 

@@ -15,7 +15,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property
 from operator import attrgetter
 
@@ -46,7 +46,6 @@ SEARCH_INCOMPLETE = "the task may be delayed, but the search of the delayed task
 OUTCOME_LOST = "it is not queued, and if it ran, its outcome was lost with the ledger"
 
 
-@dataclass(eq=False)
 class NodeTasks:
     """Answers queries about tasks anywhere in the cluster.
 
@@ -60,20 +59,30 @@ class NodeTasks:
         loss: If the cluster lost its ledger and started a new one, returns what is known about the old one's tasks.
     """
 
-    context: NodeContext
-    flow: FlowThread
-    results: ResultReader
-    reports: TaskReports
-    delays: DelayLookup
-    waiters: FinishWaits
-    loss: Callable[[], LedgerLoss | None]
+    def __init__(
+        self,
+        context: NodeContext,
+        flow: FlowThread,
+        results: ResultReader,
+        reports: TaskReports,
+        delays: DelayLookup,
+        waiters: FinishWaits,
+        loss: Callable[[], LedgerLoss | None],
+    ) -> None:
+        self._context = context
+        self._flow = flow
+        self._results = results
+        self._reports = reports
+        self._delays = delays
+        self._waiters = waiters
+        self._loss = loss
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         """Return each key's status. Results that are not in memory are read from Kafka together."""
         deadline = time.monotonic() + timeout_s
-        cache = _RequestCache(self.context)
+        cache = _RequestCache(self._context)
         # The outcomes come first. The reader may not have the result of a task that finishes later during this call.
-        outcomes = {key: self.context.ledger.outcome(key) for key in keys}
+        outcomes = {key: self._context.ledger.outcome(key) for key in keys}
         done = [key for key, outcome in outcomes.items() if outcome is Outcome.DONE]
         dead = [key for key, outcome in outcomes.items() if outcome is not None and outcome not in STATES]
         results = self._find_results(done, deadline) if with_result and done else {}
@@ -89,7 +98,7 @@ class NodeTasks:
         wanted = {one.key for one in statuses if one.state in MAY_BE_DELAYED}
         if not wanted:
             return statuses
-        found, is_complete = self.delays.find(wanted, max(0.0, deadline - time.monotonic()))
+        found, is_complete = self._delays.find(wanted, max(0.0, deadline - time.monotonic()))
         for index, one in enumerate(statuses):
             if (due := found.get(one.key)) is not None and one.state in MAY_BE_DELAYED:
                 state = TaskState.DELAYED if one.state is TaskState.WAITING else one.state
@@ -108,7 +117,7 @@ class NodeTasks:
             return self._unfinished_status(key, cache)
         match STATES.get(outcome, TaskState.DEAD):
             case TaskState.CANCELLED | TaskState.EXPIRED as state:
-                return ended_status(key, state, self.context.ledger)
+                return ended_status(key, state, self._context.ledger)
             case TaskState.DONE:
                 return TaskStatus(key=key, state=TaskState.DONE, result=result.value, is_result_gone=result.is_gone)
             case _:
@@ -116,36 +125,36 @@ class NodeTasks:
 
     def dead_records(self, keys: Sequence[int], deadline: float) -> dict[int, DeadRecord]:
         """Return the dead-letter records of those dead tasks that could be read in time."""
-        found = self.results.dead_records(keys, _lag_s(deadline))
+        found = self._results.dead_records(keys, _lag_s(deadline))
         if missing := [key for key in keys if key not in found]:
-            self.results.has_read_all_dead(_lag_s(deadline), min(missing))
-            found |= self.results.dead_records(missing, _lag_s(deadline))
+            self._results.has_read_all_dead(_lag_s(deadline), min(missing))
+            found |= self._results.dead_records(missing, _lag_s(deadline))
         return found
 
     def _find_results(self, keys: Sequence[int], deadline: float) -> dict[int, Found]:
         """Return the results of succeeded tasks. One that could not be read in time has no value and is not gone."""
-        results = self.results.find(keys)
+        results = self._results.find(keys)
         # Either these tasks returned None, or the reader has not reached their results yet.
         missing = [key for key, found in results.items() if found == _NOTHING_FOUND]
-        if missing and self.results.has_read_all(_lag_s(deadline), min(missing)):
-            for key, found in self.results.find(missing, has_read_all=True).items():
+        if missing and self._results.has_read_all(_lag_s(deadline), min(missing)):
+            for key, found in self._results.find(missing, has_read_all=True).items():
                 results[key] = Found(NONE_RESULT) if found == _NOTHING_FOUND else found
         if spans := {key: found.spans for key, found in results.items() if found.spans}:
             # Leave time to answer with the results that were read.
-            results |= self.results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
+            results |= self._results.fetch(spans, max(0.1, FETCH_SHARE * (deadline - time.monotonic())))
         return results
 
     def count(self, keys: Sequence[range], *, only_finished: bool) -> tuple[TaskCounts, Sequence[int]]:
         """Return the counts by state and the unfinished keys. Only unfinished keys cost time per key."""
-        ended, unfinished = self.context.ledger.tally(keys)
+        ended, unfinished = self._context.ledger.tally(keys)
         states = Counter[TaskState]() if only_finished else self._count_unfinished(unfinished)
         return task_counts(ended, len(unfinished), states), unfinished
 
     def _count_unfinished(self, keys: Sequence[int]) -> Counter[TaskState]:
         """Count the states of those tasks that are claimed or in flight."""
-        cache = _RequestCache(self.context)
-        claims = self.context.ledger.claims_among(keys)
-        in_flight = cache.on_other_nodes.keys() | self.flow.keys_in_flight(IN_FLIGHT_MAX)
+        cache = _RequestCache(self._context)
+        claims = self._context.ledger.claims_among(keys)
+        in_flight = cache.on_other_nodes.keys() | self._flow.keys_in_flight(IN_FLIGHT_MAX)
         unclaimed = in_flight.intersection(keys) - {claim.key for claim in claims}
         states = Counter({TaskState.RUNNING: len(unclaimed)})
         for (state, session), count in Counter(map(attrgetter("state", "session"), claims)).items():
@@ -159,19 +168,19 @@ class NodeTasks:
             ended = threading.Event()
             self.when_finished(keys, timeout_s, ended.set)
             ended.wait()
-        return self.waiters.unfinished(keys)
+        return self._waiters.unfinished(keys)
 
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
-        self.flow.note_waiter(keys)
-        self.waiters.add(keys, timeout_s, callback)
+        self._flow.note_waiter(keys)
+        self._waiters.add(keys, timeout_s, callback)
 
     def output(self, key: int) -> OutputView | None:
-        text = self.reports.output(key)
-        return None if text is None else OutputView(key=key, node=self.context.settings.name, text=text)
+        text = self._reports.output(key)
+        return None if text is None else OutputView(key=key, node=self._context.settings.name, text=text)
 
     def _unfinished_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         status = self._unclaimed_status(key, cache)
-        claim = self.context.ledger.claim_of(key)
+        claim = self._context.ledger.claim_of(key)
         if claim is None:
             return status
         node, is_open = cache.session_names(claim.session)
@@ -180,16 +189,16 @@ class NodeTasks:
 
     def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         """Return an unfinished task's status as far as it is known without looking at its claim."""
-        if self.flow.is_running(key):
-            report = self.reports.progress(key)
+        if self._flow.is_running(key):
+            report = self._reports.progress(key)
             progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
-            return TaskStatus(key=key, state=TaskState.RUNNING, node=self.context.settings.name, progress=progress)
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=self._context.settings.name, progress=progress)
         if key in cache.on_other_nodes:
             node, progress = cache.on_other_nodes[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
-        if (loss := self.loss()) is not None and loss.had_ended(key):
+        if (loss := self._loss()) is not None and loss.had_ended(key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
-        is_unknown = key >= self.context.ledger.high_water()  # the key was never issued
+        is_unknown = key >= self._context.ledger.high_water()  # the key was never issued
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 
