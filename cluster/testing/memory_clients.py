@@ -38,11 +38,7 @@ class Keyed(Protocol):
 class _InMemory:
     """The features that both in-memory clients share. Clients with the same `cluster` see the same tasks."""
 
-    def __init__(
-        self, *, at_once: bool = False, now: datetime | None = None, cluster: MemoryTransports | None = None
-    ) -> None:
-        self.cluster = cluster or MemoryTransports(at_once=at_once, now=now)
-        super().__init__(ADDRESS)  # type: ignore[call-arg]  # the next base class is the client
+    cluster: MemoryTransports
 
     @property
     def submitted(self) -> list[SubmittedTask]:
@@ -83,6 +79,12 @@ class MemoryClient(_InMemory, Client):
         submitted: All accepted tasks as `SubmittedTask` values, oldest first, including those that have already run.
         at_once: Whether eager mode is on. You can change it at any time.
     """
+
+    def __init__(
+        self, *, at_once: bool = False, now: datetime | None = None, cluster: MemoryTransports | None = None
+    ) -> None:
+        self.cluster = cluster or MemoryTransports(at_once=at_once, now=now)
+        super().__init__(ADDRESS)
 
     def run_all(self) -> TaskCounts:
         """Run all tasks that are due, including the tasks that they submit.
@@ -135,6 +137,12 @@ class AsyncMemoryClient(_InMemory, AsyncClient):
         submitted: All accepted tasks as `SubmittedTask` values, oldest first, including those that have already run.
         at_once: Whether eager mode is on. You can change it at any time.
     """
+
+    def __init__(
+        self, *, at_once: bool = False, now: datetime | None = None, cluster: MemoryTransports | None = None
+    ) -> None:
+        self.cluster = cluster or MemoryTransports(at_once=at_once, now=now)
+        super().__init__(ADDRESS)
 
     async def run_all(self) -> TaskCounts:
         """Run all tasks that are due, including the tasks that they submit. Handlers' exceptions are not raised.
