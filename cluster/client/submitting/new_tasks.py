@@ -21,7 +21,7 @@ from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.dependencies import encode_after, reusable_after
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
-from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, option_hint
+from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, SUBMIT_KEYWORDS, option_hint
 from quorate.cluster.values.refusals import why_invalid_cost
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
@@ -61,11 +61,6 @@ class TaskOptions(SharedOptions, total=False):
     unique: str
     unique_for_s: float
     key: int
-
-
-SUBMIT_KEYWORDS = frozenset(  # the options that `Client.submit` accepts with a handler's name
-    {"kind", "unique", "unique_for_s", "guarantee", "delay_s", "at", "when_due", "expires_s"}
-)
 
 
 def reusable_options(options: TaskOptions) -> TaskOptions:
