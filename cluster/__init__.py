@@ -26,6 +26,7 @@ Names are imported lazily: a client loads gRPC but neither Kafka nor Raft, and t
 from typing import TYPE_CHECKING
 
 from quorate.cluster.values.errors import (
+    AmbiguousOptionWarning,
     Exhausted,
     QuorateError,
     Refused,
@@ -49,6 +50,7 @@ if TYPE_CHECKING:
     from quorate.cluster.values.settings import NodeSettings
 
 __all__ = [
+    "AmbiguousOptionWarning",
     "AsyncClient",
     "AsyncTaskGroup",
     "AsyncTaskHandle",

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.declaration import TimeLimit as TimeLimit
     from quorate.executor.handlers.declared_functions import DeclaredFunction as DeclaredFunction
     from quorate.executor.handlers.declared_functions import declared_function as declared_function
+    from quorate.executor.handlers.declared_functions import named_function as named_function
     from quorate.executor.handlers.declared_functions import note_function as note_function
     from quorate.executor.handlers.entry_points import entry_points as entry_points
     from quorate.executor.handlers.foreign import ForeignError as ForeignError
@@ -129,7 +130,7 @@ _NAMES = {  # module -> the names that it provides
     "handlers.batch": ("ANY_PARAMETERS", "size_after"),
     "handlers.context": ("NOTE_CHARS_MAX",),
     "handlers.declaration": ("NAME_CHARS_MAX", "TimeLimit"),
-    "handlers.declared_functions": ("DeclaredFunction", "declared_function", "note_function"),
+    "handlers.declared_functions": ("DeclaredFunction", "declared_function", "named_function", "note_function"),
     "handlers.entry_points": ("entry_points",),
     "handlers.guarantee": ("check_name",),
     "handlers.hooks": ("CHECK_VARIABLE", "is_checking", "on_modules_loaded"),

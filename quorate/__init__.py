@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from quorate import testing
     from quorate.cluster import (
+        AmbiguousOptionWarning,
         AsyncClient,
         AsyncTaskGroup,
         AsyncTaskHandle,
@@ -82,6 +83,7 @@ if TYPE_CHECKING:
     )
 
 __all__ = [
+    "AmbiguousOptionWarning",
     "AsyncClient",
     "AsyncTaskGroup",
     "AsyncTaskHandle",

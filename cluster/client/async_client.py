@@ -35,7 +35,7 @@ from quorate.cluster.client.submitting.new_tasks import (
     submitted_call,
     with_last_signature,
 )
-from quorate.cluster.client.submitting.submit_errors import accepted
+from quorate.cluster.client.submitting.submit_errors import accepted, warning_category
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
@@ -141,7 +141,7 @@ class AsyncClient(ClientState):
         with traced_submit([task], lambda: node_attributes(self._conversation.last_asked)) as traced:
             answers = [await self._transport.submit(*traced.tasks)]
             traced.answered(answers)
-        (answer,) = accepted(answers)
+        (answer,) = accepted(answers, warning_category(task))
         return AsyncTaskHandle(self, answer.key, is_new=not answer.was_bound)
 
     async def _send_batch(

@@ -35,7 +35,7 @@ from quorate.cluster.client.submitting.new_tasks import (
     submitted_call,
     with_last_signature,
 )
-from quorate.cluster.client.submitting.submit_errors import accepted
+from quorate.cluster.client.submitting.submit_errors import accepted, warning_category
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
@@ -150,6 +150,9 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
             Exhausted: The backlog is over its limit. Submit again after `retry_after_s`.
             Unavailable: The task was not acknowledged in time but may have been stored. To avoid a duplicate, submit
                 again with `options(key=error.key)`.
+
+        Warns:
+            AmbiguousOptionWarning: A keyword was taken as an option, although the handler has such a parameter.
         """
         return self.submit_call(submitted_call(handler, args, keywords))
 
@@ -219,7 +222,7 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         with traced_submit([task], lambda: node_attributes(self._conversation.last_asked)) as traced:
             answers = [self._transport.submit(*traced.tasks)]
             traced.answered(answers)
-        (answer,) = accepted(answers)
+        (answer,) = accepted(answers, warning_category(task))
         return TaskHandle(self, answer.key, is_new=not answer.was_bound)
 
     def _send_batch(

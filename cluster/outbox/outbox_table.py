@@ -29,6 +29,7 @@ from quorate.cluster.values.dependencies import why_not_after
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
+from quorate.cluster.values.option_names import SUBMIT_KEYWORDS
 from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_invalid_cost, why_not_debounced, why_not_ordered
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
@@ -166,7 +167,9 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
     options = {
         name: getattr(task, name) for name, default in _OPTION_DEFAULTS.items() if getattr(task, name) != default
     }
-    if task.unsure:
+    # The presence of `unsure`, even if it is empty, shows that the options were given among the arguments. A new name
+    # would make older relays leave the row in the table.
+    if task.unsure or task.option_keywords:
         options["unsure"] = task.unsure
     if task.trace:
         options["trace"] = task.trace
@@ -212,6 +215,9 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
         # An expired task is submitted too, so that the cluster records it as expired. It gets a tiny duration, because
         # 0 means no expiry.
         options["expires_s"] = max(left_ms, 0.001) / 1000
+    if "unsure" in options:
+        # `at` and `delay_s` are left out, because a row stores either of them as `at_ms`.
+        options["option_keywords"] = tuple(sorted(SUBMIT_KEYWORDS & options.keys()))
     return NewTask(handler=row.handler, arguments=row.arguments, key=row.task_key or 0, is_key_known=True, **options)
 
 
@@ -245,7 +251,8 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         parsed = json.loads(options)
         if not isinstance(parsed, dict):
             return None
-        parsed["unsure"] = tuple(parsed.get("unsure", ()))
+        if "unsure" in parsed:
+            parsed["unsure"] = tuple(parsed["unsure"])
         parsed["trace"] = valid_trace(parsed.get("trace"))
         parsed["metadata"] = b64decode(parsed.get("metadata", ""), validate=True)
         parsed["after"] = b64decode(parsed.get("after", ""), validate=True)

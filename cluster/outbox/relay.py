@@ -65,6 +65,7 @@ class Relay:
         self._thread = WatchedThread("quorate-outbox", self._run, self._failed, wake=self._stop.set)
         self._database_outage = _OutageLog("the database")
         self._cluster_outage = _OutageLog("the cluster")
+        self._logged_warnings: set[str] = set()  # a few for each handler at most
 
     def __enter__(self) -> Relay:
         self.start()
@@ -187,6 +188,7 @@ class Relay:
             if (update := update_after_submit(answer, row.refusals, time.time() * 1000)) is not None:
                 updates[row.id] = update
         self._log_failures(rows, updates, answers)
+        self._log_warnings(answers)
         return updates
 
     def _rows_with_order_key(self, database: Database, before: str) -> Iterator[OrderedRow]:
@@ -226,6 +228,11 @@ class Relay:
             database.execute(
                 self._table.reschedule, [{"id": row_id} | update._asdict() for row_id, update in updates.items()]
             )
+
+    def _log_warnings(self, answers: Sequence[Submitted]) -> None:
+        for warning in {answer.warning for answer in answers if answer.warning} - self._logged_warnings:
+            self._logged_warnings.add(warning)
+            _log.warning("outbox: %s", warning)
 
     def _log_failures(
         self, rows: Sequence[OutboxRow], updates: dict[str, RowUpdate], answers: Sequence[Submitted]

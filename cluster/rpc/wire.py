@@ -54,6 +54,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             one.module = task.module
         if task.unsure:
             one.unsure.extend(task.unsure)
+        if task.option_keywords:
+            one.option_keywords.extend(task.option_keywords)
         if task.metadata:
             one.metadata = task.metadata
         if task.awaits_handler:
@@ -88,7 +90,9 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     """Return the task in a message, with defaults for unset options."""
     options, unsure = _options(message), message.unsure
     arguments = join_zones(message.arguments, message.zones)
-    if options == _UNSET_VALUES and not (unsure or message.metadata or message.awaits_handler):
+    if options == _UNSET_VALUES and not (
+        unsure or message.option_keywords or message.metadata or message.awaits_handler
+    ):
         return NewTask(
             handler=message.handler,
             arguments=arguments,
@@ -108,6 +112,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         module=message.module,
         key=message.key,
         unsure=tuple(unsure),
+        option_keywords=tuple(message.option_keywords),
         trace=message.trace,
         metadata=message.metadata,
         awaits_handler=message.awaits_handler,

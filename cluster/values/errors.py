@@ -98,3 +98,10 @@ class WaitTimeout(QuorateError):
 
     The task is not cancelled. Wait again, or use `Client.explain` to find out why it has not finished.
     """
+
+
+class AmbiguousOptionWarning(RuntimeWarning):
+    """A submit by handler name has a keyword, such as `kind`, that is both a task option and a handler's parameter.
+
+    The keyword sets the option, and the handler does not receive it. Use `Client.options` to say which one you mean.
+    """

@@ -1,14 +1,17 @@
 """Recognizes arguments that look like task options, either misspelled or named as in other task queues.
 
 A caller who writes `client.submit("mail", "a", countdown=3600)` wants a delay, not an argument named `countdown`.
+Conversely, a keyword that `submit` takes as an option may have been meant as an argument.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterable
 from difflib import get_close_matches
 from functools import lru_cache
 
 from quorate.cluster.values.task import TASK_OPTIONS
+from quorate.executor.internal_api import takes_by_name
 
 # Callers write `at` for the field `at_ms`.
 OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at", "unique_scope"}
@@ -52,3 +55,22 @@ def option_hint(name: str) -> str:
         return HINTS[name]
     close = get_close_matches(name, SUGGESTED, n=1, cutoff=SIMILARITY_MIN)
     return f"did you mean {close[0]!r}?" if close else ""
+
+
+def ambiguous_option_warning(handler: str, versions: Collection[str | None], option_keywords: Iterable[str]) -> str:
+    """Return a warning if keywords that `submit` took as options are also parameters of the handler, or "".
+
+    `versions` has the parameter list of each version of the handler as text, or None where it is unknown.
+    """
+    names = [
+        name
+        for name in sorted(SUBMIT_KEYWORDS.intersection(option_keywords))
+        if any(parameters is not None and takes_by_name(parameters, name) for parameters in versions)
+    ]
+    if not names:
+        return ""
+    keywords = ", ".join(f"{name}=..." for name in names)
+    return (
+        f"submit({handler!r}, {keywords}) sets a task option, not the handler's parameter of the same name: to pass an "
+        f"argument, use .options().submit(..., {keywords}); to set the option, use .options({keywords}).submit(...)"
+    )

@@ -63,6 +63,8 @@ class NewTask:
         key: A reserved key, or 0 to get a new one.
         unsure: Keyword arguments whose names resemble task options, and so may be mistakes. The task is refused unless
             the handler has parameters with these names.
+        option_keywords: Options that were given among the handler's keyword arguments. The answer has a warning if the
+            handler has parameters with these names.
         trace: The W3C `traceparent` of the submitting span, or empty.
         module: The module that defines the submitted function, or empty if the handler was given by name.
         metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192. Nodes of version 0.2.0 drop them.
@@ -75,6 +77,7 @@ class NewTask:
     arguments: bytes
     key: int = 0
     unsure: tuple[str, ...] = ()
+    option_keywords: tuple[str, ...] = field(default=(), compare=False)
     trace: str = ""
     module: str = field(default="", compare=False)
     metadata: bytes = b""

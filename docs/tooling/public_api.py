@@ -79,9 +79,9 @@ def public_api() -> dict[Object, str]:
 
 
 def is_exception(obj: Object) -> bool:
-    """Return whether the object is an exception class."""
+    """Return whether the object is an exception class or a warning category."""
     return isinstance(obj, Class) and any(
-        str(base).endswith(("Exception", "Error")) for each in (obj, *obj.mro()) for base in each.bases
+        str(base).endswith(("Exception", "Error", "Warning")) for each in (obj, *obj.mro()) for base in each.bases
     )
 
 

@@ -11,23 +11,31 @@ The builders differ in the form of their input:
 from __future__ import annotations
 
 import inspect
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from itertools import islice, tee
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
+from quorate.cluster.client.submitting.submit_errors import CALLER_DEPTH
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.dependencies import encode_after, reusable_after
-from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.errors import AmbiguousOptionWarning, Refused
 from quorate.cluster.values.guarantees import parse_guarantee
-from quorate.cluster.values.option_names import NOT_SUBMIT_KEYWORDS, OPTIONS, SUBMIT_KEYWORDS, option_hint
+from quorate.cluster.values.option_names import (
+    NOT_SUBMIT_KEYWORDS,
+    OPTIONS,
+    SUBMIT_KEYWORDS,
+    ambiguous_option_warning,
+    option_hint,
+)
 from quorate.cluster.values.refusals import why_invalid_cost
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError
-from quorate.executor.internal_api import DeclaredFunction, declared_function, encode_for, takes_by_name
+from quorate.executor.internal_api import DeclaredFunction, declared_function, encode_for, named_function, takes_by_name
 
 Arguments = Sequence[Any] | Mapping[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -145,7 +153,8 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
         # `option_hint` recognizes a keyword that resembles an option, such as Celery's `countdown`.
         option_lookalikes = tuple(name for name in keywords if option_hint(name))
-        return call_task(handler, args, keywords, unsure=option_lookalikes, **options)
+        unchecked = _warn_if_ambiguous(handler, tuple(options)) if options else ()
+        return call_task(handler, args, keywords, unsure=option_lookalikes, option_keywords=unchecked, **options)
     _, name, parameters, *_ = _declared(handler)
     # Catch a mistake such as `submit(mail, delay_s=5)`, where `mail` has no parameter `delay_s`. For compatibility with
     # version 0.1, the options that were added later (`NOT_SUBMIT_KEYWORDS`) are always passed on as arguments.
@@ -157,6 +166,16 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
     return call_task(handler, args, keywords)
 
 
+def _warn_if_ambiguous(handler: str, option_keywords: tuple[str, ...]) -> tuple[str, ...]:
+    """Warn if this process declares the handler with such parameters. Otherwise return the keywords for a node to check."""
+    declared = named_function(handler)
+    warning = "" if declared is None else ambiguous_option_warning(handler, [declared.parameters], option_keywords)
+    if not warning:
+        return option_keywords
+    warnings.warn(warning, AmbiguousOptionWarning, stacklevel=CALLER_DEPTH)
+    return ()
+
+
 def call_task(
     handler: HandlerOrName,
     args: tuple[Any, ...],
@@ -166,12 +185,14 @@ def call_task(
     key: int = 0,
     unique_scope: str = "",
     unsure: tuple[str, ...] = (),
+    option_keywords: tuple[str, ...] = (),
     **fields: Any,
 ) -> NewTask:
     """Build the task that calls `handler(*args, **kwargs)`.
 
     `at`, `key`, `unique_scope` and `fields` are the task options. `unsure` names the entries of `kwargs` that look like
-    misspelled options. The node refuses the task unless the handler has such parameters.
+    misspelled options. The node refuses the task unless the handler has such parameters. `option_keywords` is as in
+    `NewTask`.
     """
     module = ""
     if not isinstance(handler, str):
@@ -201,6 +222,7 @@ def call_task(
         is_key_known=key > 0,
         at_ms=at_ms,
         unsure=unsure,
+        option_keywords=option_keywords,
         module=module,
         **fields,
     )

@@ -10,19 +10,19 @@ import warnings
 from collections.abc import Sequence
 from dataclasses import replace
 
-from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, Unavailable
-from quorate.cluster.values.task import Submitted
+from quorate.cluster.values.errors import AmbiguousOptionWarning, Exhausted, QuorateError, Refused, Unavailable
+from quorate.cluster.values.task import NewTask, Submitted
 
 CALLER_DEPTH = 4  # frames up to the application's call of `submit`
 
 
-def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
-    """Return `answers` if all succeeded, after issuing their warnings.
+def accepted(answers: Sequence[Submitted], category: type[Warning] = RuntimeWarning) -> Sequence[Submitted]:
+    """Return `answers` if all succeeded, after issuing their warnings in this `category`.
 
     Otherwise raise `Refused`, `Exhausted` or `Unavailable` for the first failure, with all answers attached.
     """
     for warning in {answer.warning for answer in answers if answer.warning}:
-        warnings.warn(warning, RuntimeWarning, stacklevel=CALLER_DEPTH)
+        warnings.warn(warning, category, stacklevel=CALLER_DEPTH)
     failed = [(index, answer) for index, answer in enumerate(answers) if answer.error is not None]
     if not failed:
         return answers
@@ -38,6 +38,11 @@ def accepted(answers: Sequence[Submitted]) -> Sequence[Submitted]:
     error = error_of(replace(first, error=message), retry_hint)
     error.answers = tuple(answers)
     raise error
+
+
+def warning_category(task: NewTask) -> type[Warning]:
+    """Return the category of the warning that a node may add to the task's answer."""
+    return AmbiguousOptionWarning if task.option_keywords else RuntimeWarning
 
 
 def error_of(answer: Submitted, retry_hint: str = "") -> QuorateError:

@@ -17,13 +17,14 @@ from quorate.cluster.values.dependencies import RunIf
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.topics import PRIORITIES
+from quorate.cluster.values.option_names import ambiguous_option_warning
 from quorate.cluster.values.refusals import refuse_after, refuse_key, refuse_names, refuse_options
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Guarantee, Handler
 from quorate.executor.internal_api import NAME_CHARS_MAX, CallShape, model_refusal
 
-_handler_and_module = attrgetter("handler", "module")
+_warning_fields = attrgetter("handler", "module", "option_keywords")
 
 
 class KnownHandlers:
@@ -121,18 +122,22 @@ class KnownHandlers:
         return {*self._directory().parameters(handler), *([] if local is None else [local.parameters])}
 
     def with_warnings(self, tasks: Sequence[NewTask], answers: list[Submitted]) -> list[Submitted]:
-        """Add a warning to each task whose function is from a different module than the nodes' handler."""
+        """Add a warning to the answer of each task that may not do what its caller meant."""
         warnings = {
-            (handler, module): warning
-            for handler, module in set(map(_handler_and_module, tasks))
-            if module and (warning := module_mismatch_warning(handler, module, self._modules(handler)))
+            fields: warning for fields in set(map(_warning_fields, tasks)) if (warning := self._warning(*fields))
         }
         if not warnings:
             return answers
         return [
-            replace(answer, warning=warnings.get(_handler_and_module(task), ""))
+            replace(answer, warning=warnings.get(_warning_fields(task), ""))
             for task, answer in zip(tasks, answers, strict=True)
         ]
+
+    def _warning(self, handler: str, module: str, option_keywords: Sequence[str]) -> str:
+        """Return a task's warning, or "". A submit by name can have option keywords, and one by function a module."""
+        if option_keywords:
+            return ambiguous_option_warning(handler, self.versions(handler), option_keywords)
+        return module and module_mismatch_warning(handler, module, self._modules(handler))
 
     def _modules(self, handler: str) -> set[str]:
         """Return the modules that define this handler on any node."""

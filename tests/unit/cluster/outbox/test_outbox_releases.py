@@ -70,3 +70,14 @@ def test_both_versions_use_one_table_and_the_old_relay_leaves_traced_rows_for_th
         connection.execute("UPDATE quorate_outbox SET task_key = NULL, try_ms = 0")
     relay.run_once()
     assert [task.args for task in client.submitted] == [(1,), (3,)]
+
+
+def test_the_old_relay_submits_a_row_that_asks_for_a_check_of_its_option_keywords(tmp_path: Path) -> None:
+    unpack_release("0.2", tmp_path)
+    outbox = Outbox(testing.MemoryClient())
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        outbox.create_table(connection)
+        outbox.submit(connection, "ship_across_releases", 1, kind="parcel")
+        connection.execute("UPDATE quorate_outbox SET task_key = NULL")  # keys are valid only in one cluster
+        connection.commit()
+    assert run_released(tmp_path, RELAY) == "[1]\n"
