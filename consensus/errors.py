@@ -5,7 +5,7 @@ from __future__ import annotations
 from quorate import errors
 
 
-class ConsensusError(Exception):
+class ConsensusError(errors.QuorateBaseError):
     """Base class of the errors that `KeyService` and the rest of `quorate.consensus` raise.
 
     `KeyService.wait_ready` raises this class itself when a fault, such as a disk error, has stopped the service. Fix

@@ -30,6 +30,7 @@ navigation = {
             "use/guarantees",
             "use/checks",
             "use/retries",
+            "use/errors",
             "use/deduplication",
             "use/ordering",
             "use/dependencies",

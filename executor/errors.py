@@ -5,13 +5,15 @@ from __future__ import annotations
 import math
 import sys
 
+from quorate.errors import QuorateBaseError
 
-class ExecutorError(Exception):
+
+class ExecutorError(QuorateBaseError):
     """Base class of the executor's errors.
 
     It is raised directly for an invalid setting, an unusable address or certificate, a remote worker that its node
     rejects, and an operating system other than Linux. The message says what to correct. `TimeLimitExceeded`,
-    `TaskCancelled` and `AlreadyMarked` do not derive from this class.
+    `TaskCancelled`, `ShutdownInterrupt` and `AlreadyMarked` do not derive from this class.
     """
 
 

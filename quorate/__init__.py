@@ -54,6 +54,7 @@ if TYPE_CHECKING:
         new_task,
     )
     from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown
+    from quorate.errors import QuorateBaseError
     from quorate.executor import (
         Batch,
         Call,
@@ -110,6 +111,7 @@ __all__ = [
     "NodeSettings",
     "OutcomeUnknown",
     "PayloadError",
+    "QuorateBaseError",
     "QuorateError",
     "Refused",
     "ResultGone",
@@ -155,6 +157,8 @@ def __getattr__(name: str) -> "Any":
         found = import_module("importlib.metadata").version("quorate")
     elif name == "checks":
         found = import_module("quorate.executor.checks")
+    elif name == "QuorateBaseError":
+        found = import_module("quorate.errors").QuorateBaseError
     elif name in __all__:
         # A generator, so that a package is imported only if the earlier ones do not export the name.
         packages = (import_module(f"quorate.{package}") for package in ("executor", "cluster", "consensus"))

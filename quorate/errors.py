@@ -1,4 +1,4 @@
-"""The two exception classes that `quorate.cluster` and `quorate.consensus` share. Import them from `quorate`."""
+"""The exception classes that the three packages share. Import them from `quorate`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,17 @@ if TYPE_CHECKING:
 _RELEASED_MODULE = "quorate.cluster.values.errors"
 
 
-class QuorateError(Exception):
+# `QuorateError` cannot be the root. In released programs, `except QuorateError` would then swallow a handler's
+# `RetryLater`, and a retry rule for it would also select timeouts and worker crashes.
+class QuorateBaseError(Exception):
+    """Base class of all errors of clients, nodes, the outbox, the executor and the ledger.
+
+    It does not catch the interrupts that stop a handler, such as `TaskCancelled`, which derive from `BaseException`.
+    See docs/use/errors.md for which exception to catch.
+    """
+
+
+class QuorateError(QuorateBaseError):
     """Base class of the errors that clients, nodes and the outbox raise, and of every `Refused`.
 
     Catch a subclass to decide whether to retry. The message says what failed.

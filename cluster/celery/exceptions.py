@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from quorate.cluster.values.errors import Refused, ResultGone, SettingsError, Unavailable, WaitTimeout, WasCancelled
+from quorate.errors import QuorateBaseError
 from quorate.executor import RetryLater, TaskDied, TimeLimitExceeded
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ __all__ = [
 ]
 
 
-class CeleryError(Exception):
+class CeleryError(QuorateBaseError):
     """Base class of the exceptions that this module defines."""
 
 

@@ -93,10 +93,12 @@ class ResultLost(ResultGone):
     """A check or an operator has confirmed the task's effect, but no run has stored a return value."""
 
 
-class WaitTimeout(QuorateError):
+class WaitTimeout(QuorateError, TimeoutError):
     """The task did not finish, or its result was not available, before the deadline.
 
     The task is not cancelled. Wait again, or use `Client.explain` to find out why it has not finished.
+
+    It is also a built-in `TimeoutError`, and therefore an `OSError`.
     """
 
 

@@ -109,7 +109,8 @@ def _exceptions() -> str:
                 yield from tree(child, depth + 1)
 
     roots = [obj for obj in errors if not _bases(obj)]
-    blocks = ["## Hierarchy", "A class with two base classes is listed under both."]
+    guide = "The manual says [which exception a caller or a handler catches](../use/errors.md)."
+    blocks = [guide, "## Hierarchy", "A class with two base classes is listed under both."]
     blocks.append("\n".join(line for root in roots for line in tree(root, 0)))
     return markdown.page("Exceptions", [*blocks, *(block for obj in errors for block in _entry(obj))])
 
