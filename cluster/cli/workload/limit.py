@@ -5,6 +5,7 @@ A *subject* is the text that names what a control applies to, such as `handler:s
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import asdict
 from typing import Annotated
@@ -23,6 +24,7 @@ from quorate.cluster.values.views import ChangeView, LimitsView, NamedLimitView
 
 HISTORY_SHOWN = 20
 TENANTS_SHOWN = 10
+_RATE_UNIT = re.compile(r" (task|unit)s? per (\w+)")  # in the text of `Limit.describe`
 TasksArgument = Annotated[
     str,
     typer.Argument(
@@ -73,11 +75,13 @@ def list_limits(
         print_json(asdict(view))
         return
     in_force = [*view.numbers, *view.paused, *view.purged]  # `numbers` are the numeric limits
-    print_table(_table("active", in_force) if in_force else Table(title="no active limits, pauses or purges"))
+    print_table(
+        _table("active", in_force, view.named) if in_force else Table(title="no active limits, pauses or purges")
+    )
     if view.named:
         print_table(_named_table(view.named))
     if view.history:
-        print_table(_table("recent changes", view.history[-HISTORY_SHOWN:]))
+        print_table(_table("recent changes", view.history[-HISTORY_SHOWN:], view.named))
 
 
 @limit.command("set")
@@ -98,7 +102,7 @@ def set_limit(
     _warn_if_undeclared(view, subject, "value")
     is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:", "limit:"))
     scope = "" if is_cluster_wide else " on every node"
-    print_either(json_output, asdict(view), f"{subject} is set to {number}" + scope)
+    print_either(json_output, asdict(view), f"{subject} is set to {number}{rate_unit(subject, view.named)}{scope}")
 
 
 @limit.command()
@@ -212,10 +216,22 @@ def _warn_if_undeclared(view: LimitsView, subject: str, change: str) -> None:
         echo(f'{name} does not have scope="tenant", so a {change} for one tenant has no effect', err=True)
 
 
-def _table(title: str, changes: Sequence[ChangeView]) -> Table:
+def rate_unit(subject: str, named: Sequence[NamedLimitView]) -> str:
+    """Return the unit to print after a subject's value, such as " tasks per hour", or "" if it is not a known rate."""
+    if subject.startswith("rate:"):
+        return " starts per minute"
+    name = subject.partition("/")[0]
+    matches = [_RATE_UNIT.search(each.description) for each in named if each.subject == name]
+    # During a deployment, two versions of a handler can declare different periods.
+    return " or".join(sorted({f" {match[1]}s per {match[2]}" for match in matches if match}))
+
+
+def _table(title: str, changes: Sequence[ChangeView], named: Sequence[NamedLimitView]) -> Table:
     table = new_table("subject", "change", "changed by", "time", title=title)
     for change in changes:
-        description = change.verb if change.value is None else f"{change.verb} to {change.value}"
+        description = change.verb
+        if change.value is not None:
+            description += f" to {change.value}{rate_unit(change.subject, named)}"
         description += f" until {local_time(change.until_ms)}" if change.until_ms else ""
         table.add_row(change.subject, description, change.who, local_time(change.at_ms))
     return table
@@ -224,7 +240,8 @@ def _table(title: str, changes: Sequence[ChangeView]) -> Table:
 def _named_table(limits: Sequence[NamedLimitView]) -> Table:
     table = Table("subject", "limit", "used", "handlers", title="named limits")
     for each in limits:
-        uses = [f"{use.tenant}: {use.used:,} of {use.value:,}" for use in each.tenants[:TENANTS_SHOWN]]
+        unit = rate_unit(each.subject, [each])
+        uses = [f"{use.tenant}: {use.used:,} of {use.value:,}{unit}" for use in each.tenants[:TENANTS_SHOWN]]
         used = "\n".join(uses) if each.used is None else f"{each.used:,}"
         more = f"\nand {len(each.tenants) - TENANTS_SHOWN} more" if len(each.tenants) > TENANTS_SHOWN else ""
         table.add_row(each.subject, each.description, used + more, ", ".join(each.handlers))

@@ -363,6 +363,11 @@ def test_handlers_and_lanes_are_limited_and_paused(page: Page, shop: Shop) -> No
     page.get_by_role("row").filter(has_text="limited to 3").get_by_role("button", name="Clear").click()
     expect(page.get_by_role("button", name="Resume")).to_have_count(0)
     until(lambda: shop.client.limits().numbers == (), "the limit is cleared")
+    page.get_by_label("Subject").fill("rate:absent")
+    page.get_by_role("spinbutton", name="Limit").fill("300")
+    page.get_by_role("button", name="Set limit").click()
+    page.get_by_role("row").filter(has_text="limited to 300 starts per minute").get_by_role("button").click()
+    until(lambda: shop.client.limits().numbers == (), "the rate limit is cleared")
 
 
 def test_a_guarded_page_asks_for_a_token_once(browser: Browser) -> None:

@@ -6,7 +6,14 @@ import { list } from "../server.js";
 
 const VERBS = { set: "limited to", clear: "limit cleared", pause: "paused", resume: "resumed", purge: "purged", rename: "renamed", unrename: "rename undone" };
 
-const tenantUse = (use) => html`<div class="break">${use.tenant}: ${count(use.used)} of ${count(use.value)}</div>`;
+// The unit after a subject's value, or "" if the value is not a known rate. A named limit has it in its description.
+function rateUnit(subject, named) {
+  if (subject.startsWith("rate:")) return " starts per minute";
+  const matches = named.filter((one) => one.subject === subject.split("/")[0]).map((one) => / (task|unit)s? per (\w+)/.exec(one.description));
+  return [...new Set(matches.filter(Boolean).map(([, counted, period]) => ` ${counted}s per ${period}`))].join(" or");
+}
+
+const tenantUses = (limit) => limit.tenants.map((use) => html`<div class="break">${use.tenant}: ${count(use.used)} of ${count(use.value)}${rateUnit(limit.subject, [limit])}</div>`);
 
 function chooseTenant(event) {
   event.preventDefault();
@@ -35,14 +42,14 @@ export default {
     ];
     const what = [
       { name: "Subject", cell: (one) => one.subject, kind: "break" },
-      { name: "Setting", cell: (one) => `${VERBS[one.verb] ?? one.verb} ${one.until_ms ? `until ${exactly(one.until_ms)}` : one.value == null ? "" : count(one.value)}` },
+      { name: "Setting", cell: (one) => `${VERBS[one.verb] ?? one.verb} ${one.until_ms ? `until ${exactly(one.until_ms)}` : one.value == null ? "" : count(one.value) + rateUnit(one.subject, data.named)}` },
     ];
     return html`
       ${mayAct ? html`<form @submit=${set}>
         <label>Subject<input class="wide" name="subject" required list="subjects" placeholder="handler:NAME"></label>
         <datalist id="subjects">${["workers", "io-threads", "loop-tasks", "max-backlog-s", "lane:cpu-long", "lane:io-long", ...data.named.map((one) => one.subject)].map((name) => html`<option value=${name}></option>`)}</datalist>
         <label>Limit<input name="value" type="number" min="0" required></label><button class="strong">Set limit</button>
-      </form><p class="dim">Limits survive restarts. They apply per node, except for the cluster-wide total:NAME, rate:NAME and tenant:NAME. limit:NAME changes a named limit, and limit:NAME/TENANT changes it for one tenant.</p>` : nothing}
+      </form><p class="dim">Limits survive restarts. They apply per node, except for the cluster-wide total:NAME, rate:NAME and tenant:NAME. rate:NAME is in starts per minute. limit:NAME changes a named limit in its declared unit, and limit:NAME/TENANT changes it for one tenant.</p>` : nothing}
       ${table({
         caption: "Active limits", rows: inForce, key: (one) => `${one.verb} ${one.subject}`, none: "No limits are set.",
         columns: [...what, ...who, mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${end(one)}>${one.verb === "pause" ? "Resume" : "Clear"}</button>` }],
@@ -52,7 +59,7 @@ export default {
         columns: [
           { name: "Subject", cell: (one) => one.subject, kind: "break" },
           { name: "Limit", cell: (one) => one.description },
-          { name: "Used", cell: (one) => (one.used == null ? one.tenants.map(tenantUse) : count(one.used)) },
+          { name: "Used", cell: (one) => (one.used == null ? tenantUses(one) : count(one.used)) },
           { name: "Handlers", cell: (one) => one.handlers.join(", "), kind: "break" },
         ],
       }) : nothing}

@@ -10,8 +10,10 @@ from dataclasses import asdict
 import pytest
 from typer.testing import CliRunner
 
+from quorate import Limit
 from quorate.cluster.cli.main import app
 from quorate.cluster.cli.outcome import seconds
+from quorate.cluster.cli.workload.limit import rate_unit
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.caller import caller
 from quorate.cluster.client.client import Client
@@ -28,6 +30,7 @@ from quorate.cluster.values.views import (
     LanesView,
     LaneView,
     LimitsView,
+    NamedLimitView,
     NodeView,
     QueuesView,
     QueueView,
@@ -231,6 +234,25 @@ def test_limits_are_changed_by_whoever_says_so_and_listed(api: str, node: Memory
         assert word in said, word
     listed = json.loads(run("limit", "list", "--json", "--api", api)[1])
     assert [one["verb"] for one in listed["history"]] == ["set", "clear", "pause", "resume", "purge"]
+
+
+def test_an_operators_rate_is_printed_with_its_unit(api: str) -> None:
+    assert run("limit", "set", "rate:pdf", "300", "--api", api)[1] == "rate:pdf is set to 300 starts per minute\n"
+    assert "set to 300 starts per minute" in run("limit", "list", "--api", api)[1]
+
+
+@pytest.mark.parametrize(
+    ("subject", "declared", "unit"),
+    [
+        ("limit:llm", Limit("llm", rate=9, per="hour", weighted=True), " units per hour"),
+        ("limit:llm/acme", Limit("llm", rate=1, per="day", scope="tenant"), " tasks per day"),
+        ("limit:llm", Limit("llm", concurrency=9), ""),
+        ("limit:other", Limit("llm", rate=9, per="hour"), ""),
+    ],
+)
+def test_the_override_of_a_named_rate_has_the_declared_unit(subject: str, declared: Limit, unit: str) -> None:
+    named = NamedLimitView(subject="limit:llm", value=5, description=declared.describe(declared.size), scope="")
+    assert rate_unit(subject, [named]) == unit
 
 
 def test_sources_of_handlers_are_listed_reloaded_and_disabled(api: str, node: MemoryNode) -> None:
