@@ -167,8 +167,9 @@ def handler(
         isolate: Never share a process with another running task, so that the handler can always be killed. Cannot be
             combined with `threads`.
         threads: The handler is thread-safe, so many of its I/O-bound tasks can run in the threads of one process.
-        max_running: Concurrency limit for this handler on each node. By default there is no limit.
-        max_rate: Rate limit for this handler on each node, in task starts per second. By default there is no limit.
+        max_running: Shorthand for a concurrency limit of this handler on each node. Unlike a `Limit`, it needs no ledger
+            call, and cannot be shared or raised at run time. By default there is no limit.
+        max_rate: The same for a rate limit, in task starts per second on each node. The starts are spread evenly.
         recycle_after: Replace a worker process after about this many tasks of the handler, for example because it leaks
             memory.
         retry: Retry policy. The default allows ten attempts with exponential backoff, and `None` disables retries.
@@ -180,9 +181,11 @@ def handler(
             arguments in which the caller passed a dataclass or pydantic model are converted.
         concurrency: Run this many tasks at a time on each node, in workers that only this handler uses. A plain function
             gets that many processes, and a coroutine or a handler with `threads` gets one. Replaces `max_running`.
+            To limit concurrency without dedicated workers, use `limits`.
         setup: A function or coroutine function that each of those workers calls when it starts, for example to load a
             model. Requires `concurrency`.
-        limits: Up to eight named limits, which other handlers may share. A task starts only when it fits into all of them.
+        limits: The handler's concurrency limits and rate limits: up to eight `Limit` objects, which other handlers may
+            share. A task starts only when it fits into all of them.
         on_dead: Another handler, or its name. When a task has failed permanently, one task of that handler is submitted
             with the arguments `(key, args, kwargs, error)` of the dead task.
 

@@ -46,7 +46,8 @@ SubjectArgument = Annotated[
     str,
     typer.Argument(
         metavar="SUBJECT",
-        help="What to limit. limit:NAME: a named limit that handlers declare. limit:NAME/TENANT: its value for one tenant. "
+        help="What to limit. limit:NAME: a `Limit` that handlers declare, in its declared unit. "
+        "limit:NAME/TENANT: its value for one tenant. "
         "total:HANDLER: concurrent tasks in the whole cluster. tenant:HANDLER: concurrent "
         "tasks per tenant. rate:HANDLER: task starts per minute in the whole cluster. handler:HANDLER or "
         "lane:LANE: concurrent tasks per node. Or one of the per-node settings workers, io-threads, "
@@ -95,7 +96,11 @@ def set_limit(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Set a concurrency limit, rate limit or per-node setting. It applies until it is cleared."""
+    """Set a concurrency limit, rate limit or per-node setting. It applies until it is cleared.
+
+    This is an operator's override; declare a lasting limit in code, as a `Limit`. limit:NAME replaces the declared
+    value. The other subjects of a handler apply in addition to its `limits`, `max_running` and `max_rate`.
+    """
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
     _warn_if_unknown(client, subject)

@@ -102,9 +102,9 @@ class ControlMethods(BlockingCalls):
     def set_limit(self, subject: str, value: int, *, who: str | None = None) -> LimitsView:
         """Set a rate limit, concurrency limit or capacity. It survives restarts until it is cleared.
 
-        The subjects are:
+        This is an operator's override; declare a lasting limit in code, as a `Limit`. The subjects are:
 
-        - `"limit:NAME"`: A named limit that handlers declare. `"limit:NAME/TENANT"` is its value for one tenant.
+        - `"limit:NAME"`: The value of a `Limit`, in its declared unit. `"limit:NAME/TENANT"` is that for one tenant.
         - `"rate:NAME"`: Tasks of a handler that start per minute, in the whole cluster.
         - `"total:NAME"`: Concurrent tasks of a handler, in the whole cluster.
         - `"tenant:NAME"`: Concurrent tasks of a handler per tenant, in the whole cluster.
