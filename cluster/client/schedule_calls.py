@@ -182,6 +182,8 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
     def list(self, *names: str, coming: int = FIRE_TIMES_SHOWN) -> list[ScheduleView]:
         """Return schedules with their state and next fire times.
 
+        On the command line, use `quorate schedule list`, `quorate schedule show` or `quorate schedule next`.
+
         Args:
             *names: The schedules to return; all by default. Unknown names are ignored.
             coming: How many upcoming fire times to include per schedule.

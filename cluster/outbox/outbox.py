@@ -190,7 +190,10 @@ class Outbox:
 
     @property
     def table_sql(self) -> str:
-        """The `CREATE TABLE` statement that `create_table` executes, for use in your own migrations."""
+        """The `CREATE TABLE` statement that `create_table` executes, for use in your own migrations.
+
+        On the command line, use `quorate outbox sql`.
+        """
         return self._table.create
 
     def create_table(self, connection: Any) -> None:
@@ -203,6 +206,8 @@ class Outbox:
 
     def relay(self, connect: Callable[[], Any]) -> Relay:
         """Create a relay, which submits the committed tasks. One is enough for all processes, and several are safe.
+
+        On the command line, use `quorate outbox run`.
 
         Args:
             connect: A function that returns a new connection to the database.
@@ -217,6 +222,8 @@ class Outbox:
 
         The relay retries a refused task with exponential backoff for about 17 minutes, because applications are often
         deployed before their handlers. After that, the row's `try_ms` is `None`; call `retry` or `discard`.
+
+        On the command line, use `quorate outbox list`.
 
         Args:
             connection: The database connection, as for `submit`.

@@ -34,6 +34,8 @@ def drain(
     """Stop giving new tasks to a node, and wait for its running tasks to finish.
 
     The node keeps running and remains a member. It stays drained until you use --undo.
+
+    In Python, `Client.pause` with `"node:HOST:PORT"` starts a drain, but does not wait.
     """
     subject = f"node:{node}"  # pausing this subject drains the node
     if undo:

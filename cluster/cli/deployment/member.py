@@ -23,7 +23,10 @@ member = typer.Typer(no_args_is_help=True, help="Add, remove, drain and restart 
 @member.command("list")
 @with_client
 def list_members(client: Client, json_output: JsonOption = False) -> None:
-    """List the members of the Raft group, as seen by the first node that answers."""
+    """List the members of the Raft group, as seen by the first node that answers.
+
+    In Python, use `Client.members`.
+    """
     members = client.members()
     if json_output:
         print_json([asdict(view) for view in members])
@@ -42,6 +45,8 @@ def add(
     """Add a node to the Raft group as a voter.
 
     Start the node first, with `quorate node --join --peers HOST:PORT,...` and its other settings.
+
+    In Python, use `Client.add_member`.
     """
     group = client.add_member(node, timeout_s)
     print_either(json_output, {"group": group}, f"{node} was added; the voters are {', '.join(group)}")
@@ -74,6 +79,9 @@ member.command("update-pods")(update_pods)
 def remove(
     client: Client, node: NodeArgument, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False
 ) -> None:
-    """Remove a node from the Raft group, whether or not it is running. Stop the node afterward."""
+    """Remove a node from the Raft group, whether or not it is running. Stop the node afterward.
+
+    In Python, use `Client.remove_member`.
+    """
     group = client.remove_member(node, timeout_s)
     print_either(json_output, {"group": group}, f"{node} was removed; the voters are {', '.join(group)}")

@@ -31,6 +31,8 @@ def promote(
     """Promote non-voting nodes to voters.
 
     The resulting number of voters must be odd, and at most seven.
+
+    In Python, use `Client.add_member`.
     """
     members = client.members()
     group = sorted(member.node for member in members if not member.without_vote)

@@ -108,7 +108,10 @@ def list_dead(
     limit: Annotated[int, typer.Option(min=1, max=100_000, help="Maximum number of tasks, newest first.")] = 50,
     json_output: JsonOption = False,
 ) -> None:
-    """List the dead and abandoned tasks that have not been retried or discarded, newest first."""
+    """List the dead and abandoned tasks that have not been retried or discarded, newest first.
+
+    In Python, use `Client.dead`.
+    """
     newest = NewestDead(limit)
     with search_progress() as show_progress:
         for page in client.dead(selection, newest=limit):
@@ -133,7 +136,10 @@ def list_dead(
 @dead.command("show")
 @with_client
 def show_dead(client: Client, names: Annotated[list[str], NAMES], json_output: JsonOption = False) -> None:
-    """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones."""
+    """Show the arguments, attempts and traceback of dead tasks, including retried and discarded ones.
+
+    In Python, use `Client.dead`.
+    """
     selection = _filter(names)
     found = {_name(task): task for page in client.dead(selection, with_arguments=True) for task in page.tasks}
     if json_output:
@@ -169,6 +175,9 @@ def retry_dead(
     """Resubmit dead tasks, each as a new task with a new key.
 
     If the command is interrupted, run it again. No task is retried twice.
+
+    In Python, use `Client.settle_dead`; for --args, `Client.retry_dead`; and for --with-dependencies,
+    `Client.retry_job`.
     """
     if with_dependencies:
         if args is not None or not selection.keys or selection != DeadFilter(keys=selection.keys):
@@ -196,6 +205,8 @@ def discard_dead(
     """Remove tasks from the dead-letter queue without running them.
 
     Their records are kept, so `quorate dead show KEY` still finds them.
+
+    In Python, use `Client.settle_dead`.
     """
     _confirm("Discard", selection, select_all, is_confirmed=yes or json_output)
     _settle(client.settle_dead("discard", selection, who=who), "discard", selection, json_output)

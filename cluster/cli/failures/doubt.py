@@ -44,7 +44,10 @@ def list_doubts(
     limit: Annotated[int, typer.Option(min=1, max=1_000_000, help="Maximum number of tasks, lowest key first.")] = 100,
     json_output: JsonOption = False,
 ) -> None:
-    """List the tasks in doubt, with the reason why each check was inconclusive."""
+    """List the tasks in doubt, with the reason why each check was inconclusive.
+
+    In Python, use `Client.doubts`.
+    """
     shown: list[DoubtView] = []
     count = 0
     for page in client.doubts():
@@ -70,7 +73,10 @@ def list_doubts(
 @doubt.command("show")
 @with_client
 def show_doubts(client: Client, keys: KeysArgument, json_output: JsonOption = False) -> None:
-    """Show the arguments, attempts, node and check result of tasks in doubt."""
+    """Show the arguments, attempts, node and check result of tasks in doubt.
+
+    In Python, use `Client.doubts`.
+    """
     found = [task for page in client.doubts(keys, with_tasks=True) for task in page.doubts]
     if json_output:
         print_json([as_json(task) for task in found])
@@ -105,6 +111,8 @@ def resolve_doubts(
     """Resolve tasks in doubt by stating whether their effect happened.
 
     Look in the external system first. Quorate does not verify your decision.
+
+    In Python, use `Client.resolve_doubts`.
     """
     if executed == retry:
         raise Refused("give either --executed or --retry")
@@ -136,7 +144,10 @@ def list_overtaken(
     limit: Annotated[int, typer.Option(min=1, max=1000, help="Maximum number of entries, newest first.")] = 50,
     json_output: JsonOption = False,
 ) -> None:
-    """List possible duplicate effects: runs that finished after another session had taken over the task."""
+    """List possible duplicate effects: runs that finished after another session had taken over the task.
+
+    In Python, use `Client.overtaken`.
+    """
     page = client.overtaken()
     shown = page.overtaken[:limit]
     if json_output:

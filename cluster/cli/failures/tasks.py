@@ -57,6 +57,8 @@ def tasks(
     """List recently finished runs, newest first.
 
     For queued and running tasks, use `quorate queue list`.
+
+    In Python, use `Client.history`.
     """
     task_filter = TaskFilter(
         keys=tuple(keys or ()),

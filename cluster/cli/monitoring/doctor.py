@@ -28,6 +28,8 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
 
     Only the nodes at the given addresses are checked, so list them all. For a node that does not start, run
     `quorate node --check` with its settings. Exits with status 1 if there is an error.
+
+    In Python, `Client.machines` returns the reports on the hosts, without a diagnosis.
     """
     nodes = client.nodes()
     if not nodes:

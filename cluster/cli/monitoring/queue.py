@@ -30,7 +30,10 @@ queue = typer.Typer(no_args_is_help=True, help="Count and list waiting, running,
 @queue.command("counts")
 @with_client
 def count_tasks(client: Client, json_output: JsonOption = False) -> None:
-    """Show each handler's waiting and running tasks, the age of the oldest, and why a queue is not moving."""
+    """Show each handler's waiting and running tasks, the age of the oldest, and why a queue is not moving.
+
+    In Python, use `Client.queues`.
+    """
     view = client.queues()
     if json_output:
         print_json(asdict(view))
@@ -65,6 +68,8 @@ def list_tasks(
     """List unfinished tasks with their arguments.
 
     Use `quorate explain KEY` for a task's traceback, and `quorate cancel KEY` to cancel it.
+
+    In Python, use `Client.unfinished` or `Client.delayed`.
     """
     # Fetch one page at a time, each no larger than the rest of the limit, so that the final cursor skips no task.
     found, is_complete = list[UnfinishedView](), True
@@ -92,6 +97,8 @@ def run_now(client: Client, keys: KeysArgument, who: WhoOption = None, json_outp
     """Run delayed or retrying tasks now, instead of at their due time.
 
     Pauses and limits still apply. Exits with status 1 if a task was left unchanged.
+
+    In Python, use `Client.run_now`.
     """
     answers = client.run_now(keys, who=who)
     if json_output:

@@ -52,6 +52,8 @@ def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, lo
     """Run the relay, which submits committed outbox rows, until SIGTERM or Ctrl-C.
 
     It is safe to run several relays on the same table.
+
+    In Python, use `Outbox.relay`.
     """
     relay = Outbox(client, table=table).relay(connector(database))
     log_to_stderr(log)
@@ -64,7 +66,10 @@ def run(client: Client, database: DatabaseOption, table: TableOption = TABLE, lo
 def list_refused(
     client: Client, database: DatabaseOption, table: TableOption = TABLE, json_output: JsonOption = False
 ) -> None:
-    """List the oldest 1,000 outbox tasks that the cluster refused."""
+    """List the oldest 1,000 outbox tasks that the cluster refused.
+
+    In Python, use `Outbox.refused`.
+    """
     with _connected(database, table) as connection:
         found = Outbox(client, table=table).refused(connection)
     if json_output:
@@ -117,7 +122,10 @@ def discard(
 
 @outbox.command()
 def sql(table: TableOption = TABLE) -> None:
-    """Print the SQL statement that creates the outbox table, for use in a migration."""
+    """Print the SQL statement that creates the outbox table, for use in a migration.
+
+    In Python, use `Outbox.table_sql`.
+    """
     with reporting_errors():
         echo(f"{OutboxTable(table).create};")
 

@@ -142,7 +142,10 @@ def list_schedules(client: Client, json_output: JsonOption = False) -> None:
 @schedule.command()
 @with_client
 def show(client: Client, name: NameArgument, json_output: JsonOption = False) -> None:
-    """Show a schedule's settings, last firing and next fire times."""
+    """Show a schedule's settings, last firing and next fire times.
+
+    In Python, use `ScheduleCalls.list` on `client.schedules`.
+    """
     view = _find_schedule(client, name, FIRE_TIMES_SHOWN)
     if json_output:
         print_json(_as_json(view))
@@ -178,7 +181,10 @@ def next_times(
     count: Annotated[int, typer.Option("--count", "-n", min=1, max=1000, help="Number of fire times to print.")] = 10,
     json_output: JsonOption = False,
 ) -> None:
-    """Print a schedule's next fire times, in its time zone."""
+    """Print a schedule's next fire times, in its time zone.
+
+    In Python, use `ScheduleCalls.list` on `client.schedules`.
+    """
     view = _find_schedule(client, name, count)
     lines = [f"{fire_time}  {view.zone}" for fire_time in view.coming]
     print_either(json_output, view.coming, "\n".join(lines) or _next(view))

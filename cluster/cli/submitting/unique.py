@@ -28,6 +28,8 @@ def show(client: Client, value: ValueArgument, json_output: JsonOption = False) 
     """Show the key and status of the task that has a unique value.
 
     Exits with status 1 if the value was never submitted, or its deduplication window has ended.
+
+    In Python, use `Client.find_unique`.
     """
     if not (key := client.find_unique(value)):
         raise error_exit(f"no task has the unique value {value!r}", EXIT_FAILED)
@@ -41,6 +43,8 @@ def free(client: Client, value: ValueArgument, who: WhoOption = None, json_outpu
     """Release a unique value, so that the next submit with it creates a new task.
 
     Refused while the task that holds the value is unfinished.
+
+    In Python, use `Client.free_unique`.
     """
     key = client.free_unique(value, who=who)
     text = f"{value!r} is released: it belonged to task {key}" if key else f"{value!r} was not in use"

@@ -37,7 +37,10 @@ handlers = typer.Typer(no_args_is_help=True, help="List, reload, disable and ren
 @handlers.command("list")
 @with_client
 def list_handlers(client: Client, json_output: JsonOption = False) -> None:
-    """List each node's handler sources, the tasks waiting for a missing handler, and active renames."""
+    """List each node's handler sources, the tasks waiting for a missing handler, and active renames.
+
+    In Python, use `Client.handlers`.
+    """
     _show(answered(client.handlers()), json_output)
 
 
@@ -61,6 +64,8 @@ def reload(
 
     Running tasks finish on the old version. If the new version fails to load, the old one stays in use and the command
     exits with status 1.
+
+    In Python, use `Client.reload_handlers`.
     """
     views = reload_everywhere(client, source, None if no_wait else timeout_s)
     if json_output:
@@ -76,6 +81,8 @@ def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> No
     """Disable a handler source on every node.
 
     Its queued tasks wait until it is enabled. New tasks are refused unless another source provides their handler.
+
+    In Python, use `Client.pause` with `"source:NAME"`.
     """
     known = {source.name for view in client.handlers() for source in view.sources}
     if source not in known:
@@ -88,7 +95,10 @@ def disable(client: Client, source: SourceArgument, who: WhoOption = None) -> No
 @handlers.command()
 @with_client
 def enable(client: Client, source: SourceArgument, who: WhoOption = None) -> None:
-    """Enable a disabled handler source and load it again."""
+    """Enable a disabled handler source and load it again.
+
+    In Python, use `Client.resume` with `"source:NAME"`.
+    """
     client.resume(f"source:{source}", who=who)
     echo(f"{source} is enabled")
 
@@ -99,6 +109,8 @@ def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = 
     """Run tasks submitted for handler OLD with handler NEW.
 
     The rename applies to queued and future tasks, once no node has OLD.
+
+    In Python, use `Client.rename_handler`.
     """
     # The answer's `waiting` lists the queued tasks of each handler that no node has.
     count = {one.handler: one.tasks for one in client.rename_handler(old, new, who=who).waiting}.get(old, 0)
@@ -114,7 +126,10 @@ def rename(client: Client, old: OldArgument, new: NewArgument, who: WhoOption = 
 @handlers.command()
 @with_client
 def unrename(client: Client, old: OldArgument, who: WhoOption = None) -> None:
-    """Undo a rename. Tasks that were already renamed keep the new name."""
+    """Undo a rename. Tasks that were already renamed keep the new name.
+
+    In Python, use `Client.unrename_handler`.
+    """
     client.unrename_handler(old, who=who)
     echo(f"{old} is no longer renamed")
 

@@ -70,7 +70,10 @@ def list_limits(
     ] = "",
     json_output: JsonOption = False,
 ) -> None:
-    """List the active limits, pauses and purges, and recent changes."""
+    """List the active limits, pauses and purges, and recent changes.
+
+    In Python, use `Client.limits`.
+    """
     view = client.limits(with_tenants=True, tenant=tenant)
     if json_output:
         print_json(asdict(view))
@@ -100,6 +103,8 @@ def set_limit(
 
     This is an operator's override; declare a lasting limit in code, as a `Limit`. limit:NAME replaces the declared
     value. The other subjects of a handler apply in addition to its `limits`, `max_running` and `max_rate`.
+
+    In Python, use `Client.set_limit`.
     """
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
@@ -125,7 +130,10 @@ def clear(
     who: WhoOption = None,
     json_output: JsonOption = False,
 ) -> None:
-    """Clear a limit, returning to the automatic value, the declared one or the node's own setting."""
+    """Clear a limit, returning to the automatic value, the declared one or the node's own setting.
+
+    In Python, use `Client.clear_limit`.
+    """
     view = client.clear_limit(subject, who=who)
     print_either(json_output, asdict(view), f"the limit on {subject} is cleared")
 

@@ -18,6 +18,8 @@ class ControlMethods(BlockingCalls):
     def handlers(self) -> list[HandlersView]:
         """Return each node's handler sources, and the tasks that are waiting for missing handlers.
 
+        On the command line, use `quorate handlers list`.
+
         Returns:
             One `HandlersView` per node. Nodes that do not respond are omitted.
         """
@@ -28,6 +30,8 @@ class ControlMethods(BlockingCalls):
 
         The reload continues in the background; call `handlers` to see the outcome. If the new version cannot be loaded,
         the old one keeps running.
+
+        On the command line, use `quorate handlers reload`.
 
         Args:
             name: The handler source to reload; all by default.
@@ -46,6 +50,8 @@ class ControlMethods(BlockingCalls):
         While some node still has `old`, its tasks run there. The rename applies to all nodes and survives restarts,
         until `unrename_handler` is called.
 
+        On the command line, use `quorate handlers rename`.
+
         Args:
             old: The name under which the tasks are submitted.
             new: The handler that should run them.
@@ -62,6 +68,8 @@ class ControlMethods(BlockingCalls):
     def unrename_handler(self, old: str, *, who: str | None = None) -> HandlersView:
         """Remove a rename. Tasks that have already been renamed keep the new name.
 
+        On the command line, use `quorate handlers unrename`.
+
         Args:
             old: The old name that was passed to `rename_handler`.
             who: The name to record for the change. The default is `user@host`.
@@ -73,6 +81,8 @@ class ControlMethods(BlockingCalls):
 
     def free_unique(self, value: str, *, who: str | None = None) -> int:
         """End a deduplication window early, so that the next submit with `unique=value` is a new task.
+
+        On the command line, use `quorate unique free`.
 
         Args:
             value: The idempotency key.
@@ -88,6 +98,8 @@ class ControlMethods(BlockingCalls):
 
     def limits(self, *, with_tenants: bool = False, tenant: str = "") -> LimitsView:
         """Return the limits, pauses and purges in effect, and the recent changes.
+
+        On the command line, use `quorate limit list`.
 
         Args:
             with_tenants: Add the use of per-tenant limits by the tenants of the first waiting and running tasks and of
@@ -112,6 +124,8 @@ class ControlMethods(BlockingCalls):
         - `"workers"`, `"io-threads"`, `"loop-tasks"`: Worker processes, I/O threads and asyncio tasks, on each node.
         - `"max-backlog-s"`: The seconds of queued work above which submits raise `Exhausted`.
 
+        On the command line, use `quorate limit set`.
+
         Args:
             subject: One of the subjects above.
             value: The limit, at least 1.
@@ -127,6 +141,8 @@ class ControlMethods(BlockingCalls):
 
     def clear_limit(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Remove a limit.
+
+        On the command line, use `quorate limit clear`.
 
         Args:
             subject: A subject of `set_limit`, or `"purge:handler:NAME"` to forget a purge.
@@ -145,6 +161,8 @@ class ControlMethods(BlockingCalls):
 
         Running tasks finish, and submits are still accepted.
 
+        On the command line, use `quorate pause`, `quorate handlers disable` or `quorate member drain`.
+
         Args:
             subject: `"handler:NAME"`, `"lane:NAME"`, `"tenant:ID"`, `"limit:NAME"` or `"limit:NAME/TENANT"`.
                 `"source:NAME"` disables a handler source, and `"node:HOST:PORT"` drains a node.
@@ -162,6 +180,8 @@ class ControlMethods(BlockingCalls):
 
     def resume(self, subject: str, *, who: str | None = None) -> LimitsView:
         """Resume a paused handler, lane, tenant or named limit.
+
+        On the command line, use `quorate resume` or `quorate handlers enable`.
 
         Args:
             subject: The subject that was passed to `pause`.

@@ -25,6 +25,8 @@ class MemberMethods(BlockingCalls):
     def machines(self) -> list[MachineView]:
         """Return each node's report on its host: disk, memory, limits, clock and Kafka access.
 
+        `quorate doctor` diagnoses problems from these reports.
+
         Returns:
             One `MachineView` per node, with the clocks adjusted to the same instant so that they can be compared. Nodes
             that do not respond are omitted.
@@ -64,6 +66,8 @@ class MemberMethods(BlockingCalls):
     def members(self) -> list[MemberView]:
         """Return the voting and non-voting nodes of the Raft group.
 
+        On the command line, use `quorate member list`.
+
         Returns:
             One `MemberView` per node, as the first responding node sees it.
         """
@@ -71,6 +75,8 @@ class MemberMethods(BlockingCalls):
 
     def add_member(self, node: str, timeout_s: float | None = None) -> list[str]:
         """Add a voting member to the Raft group. The call is safe to repeat.
+
+        On the command line, use `quorate member add` or `quorate member promote`.
 
         Args:
             node: The new node's peer address (its `--listen`). The node must be running and waiting to join.
@@ -86,6 +92,8 @@ class MemberMethods(BlockingCalls):
 
     def remove_member(self, node: str, timeout_s: float | None = None) -> list[str]:
         """Remove a voting member from the Raft group. The call is safe to repeat.
+
+        On the command line, use `quorate member remove`.
 
         Args:
             node: The member's peer address. The node may be down; if it is running, stop it afterward.

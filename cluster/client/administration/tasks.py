@@ -37,6 +37,8 @@ class TaskMethods(BlockingCalls):
     def queues(self) -> QueuesView:
         """Count each handler's waiting and running tasks in the whole cluster.
 
+        On the command line, use `quorate queue counts`.
+
         Returns:
             A `QueuesView`, which also has the age of each queue and the reason if it is not moving.
         """
@@ -56,6 +58,8 @@ class TaskMethods(BlockingCalls):
 
         Waiting tasks are listed roughly oldest first, running tasks by key, and the others by due time. The pages are
         not a snapshot: a task that changes its state in the meantime may be left out or repeated.
+
+        On the command line, use `quorate queue list`.
 
         Args:
             state: `"waiting"`, `"running"`, `"delayed"` or `"retrying"`. A retry that is due is `"waiting"`.
@@ -81,6 +85,8 @@ class TaskMethods(BlockingCalls):
     def delayed(self, handler: str = "", *, limit: int = DELAYED_SHOWN) -> DelayedPage:
         """List the tasks that are not due yet, including those waiting for a retry.
 
+        On the command line, use `quorate queue list`.
+
         Args:
             handler: List only this handler's tasks; all by default.
             limit: The maximum number of tasks, up to 1,000.
@@ -95,6 +101,8 @@ class TaskMethods(BlockingCalls):
 
         Pauses and limits still apply. The call is safe to repeat.
 
+        On the command line, use `quorate queue run`.
+
         Args:
             keys: The tasks' keys.
             who: The name to log for the change. The default is `user@host`.
@@ -106,6 +114,8 @@ class TaskMethods(BlockingCalls):
 
     def find_unique(self, value: str) -> int:
         """Look a task up by its idempotency key.
+
+        On the command line, use `quorate unique show`.
 
         Args:
             value: The `unique` option of its submit.
@@ -139,6 +149,8 @@ class TaskMethods(BlockingCalls):
 
     def history(self, chosen: TaskFilter | None = None, *, cursor: str = "", limit: int = 200) -> Iterator[HistoryPage]:
         """List recently finished runs from all nodes, newest first.
+
+        On the command line, use `quorate tasks`.
 
         Args:
             chosen: Which runs to list; all by default.
@@ -175,6 +187,8 @@ class TaskMethods(BlockingCalls):
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False, newest: int = 0) -> Iterator[DeadPage]:
         """List the tasks in the dead-letter queue that have not been retried or discarded.
 
+        On the command line, use `quorate dead list` or `quorate dead show`.
+
         Args:
             chosen: Which tasks to list; `DeadFilter()` selects all. Tasks selected by key or by place (partition and
                 offset in the dead-letter topic) are listed even if they have been retried or discarded.
@@ -197,6 +211,8 @@ class TaskMethods(BlockingCalls):
         Nothing happens until you iterate over the result. It is safe to interrupt the iteration and call again: no task
         is retried twice.
 
+        On the command line, use `quorate dead retry` or `quorate dead discard`.
+
         Args:
             verb: `"retry"` to submit each task again under a new key, or `"discard"`.
             chosen: Which tasks to retry or discard.
@@ -213,6 +229,8 @@ class TaskMethods(BlockingCalls):
 
     def retry_dead(self, key: int, arguments: Arguments, *, who: str | None = None) -> int:
         """Retry a dead task with corrected arguments, which are validated like those of a submit.
+
+        On the command line, use `quorate dead retry --args`.
 
         Args:
             key: The dead task's key.
@@ -257,6 +275,8 @@ class TaskMethods(BlockingCalls):
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> Iterator[DoubtsPage]:
         """List the tasks in doubt, whose check could not determine whether their effect happened.
 
+        On the command line, use `quorate doubt list` or `quorate doubt show`.
+
         Args:
             keys: List only these tasks, if they are in doubt; all by default.
             with_tasks: Also read each task's handler, arguments and attempts from Kafka.
@@ -275,6 +295,8 @@ class TaskMethods(BlockingCalls):
     def resolve_doubts(self, keys: Sequence[int], decision: str, *, who: str | None = None) -> list[ResolvedView]:
         """Record an operator's decision about tasks in doubt. The call is safe to repeat.
 
+        On the command line, use `quorate doubt resolve`.
+
         Args:
             keys: The tasks' keys.
             decision: `"executed"` if the effect happened, or `"retry"` to run the tasks again.
@@ -290,6 +312,8 @@ class TaskMethods(BlockingCalls):
 
     def overtaken(self) -> OvertakenPage:
         """List possible double effects: runs that were reported after their task had been claimed again.
+
+        On the command line, use `quorate doubt overtaken`.
 
         Returns:
             An `OvertakenPage` with the latest 1,000, newest first.
