@@ -202,12 +202,12 @@ class Retry:
         return OWN, self
 
     def to_fields(self) -> list[object]:
-        """Return the policy as a list of plain values, which a worker sends to its node."""
+        """Return the policy as a list of plain values, which a worker sends to its node. For internal use."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: object) -> Retry:
-        """Rebuild a policy from plain values.
+        """Rebuild a policy from plain values. For internal use.
 
         Args:
             fields: The result of `to_fields`.

@@ -240,7 +240,10 @@ class AsyncClient(ClientState):
         return await self._run(self._conversation.ask("RemoveMember", self._or_default(timeout_s), node=node))
 
     async def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
-        """Finish a rolling upgrade without waiting for old or absent nodes. See `Client.finish_upgrade`."""
+        """Finish a rolling upgrade without waiting for old or absent nodes. See `Client.finish_upgrade`.
+
+        Kept only for compatibility.
+        """
         return await self._run(self._conversation.ask("FinishUpgrade", self._or_default(timeout_s), who=caller()))
 
     async def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:

@@ -169,7 +169,7 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
         return self.add_made(new_schedule(name, handler, arguments, **options), replace=replace, who=who)
 
     def add_made(self, schedule: Schedule, *, replace: bool = False, who: str | None = None) -> bool:
-        """Create a schedule that was built by `new_schedule`. See `add` for the result and errors.
+        """Create a schedule that was built by `new_schedule`. See `add` for the result and errors. For internal use.
 
         Args:
             schedule: The schedule.
@@ -265,7 +265,7 @@ class AsyncScheduleCalls(_ScheduleCallsBase[Handle]):
         return await self.add_made(new_schedule(name, handler, arguments, **options), replace=replace, who=who)
 
     async def add_made(self, schedule: Schedule, *, replace: bool = False, who: str | None = None) -> bool:
-        """Create a schedule that was built by `new_schedule`. See `ScheduleCalls.add_made`."""
+        """Create a schedule that was built by `new_schedule`. See `ScheduleCalls.add_made`. For internal use."""
         added: Awaitable[bool] = self._add(schedule, replace, who)
         return await added
 

@@ -247,6 +247,8 @@ class NodeSettings:
     def bound(self, address: str) -> str:
         """Return the local address on which this node listens for an advertised address, according to `bind`.
 
+        For internal use.
+
         Args:
             address: The advertised `host:port`.
         """
@@ -255,6 +257,8 @@ class NodeSettings:
     @property
     def submits_at(self) -> tuple[str, int] | None:
         """The submit port's local address and advertised port number, or `None` if the submit port is disabled.
+
+        For internal use.
 
         The number 0 means that the node chooses a free port and advertises that one.
         """

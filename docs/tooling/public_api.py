@@ -13,6 +13,8 @@ ROOT = Path(__file__).parents[2]
 MODULES = ("quorate", "quorate.testing", "quorate.checks", "quorate.outbox")
 # These contribute their exceptions, and the types that appear in a documented signature.
 PACKAGES = ("quorate.client", "quorate.views", "quorate.cluster", "quorate.consensus", "quorate.executor")
+# A member whose docstring has one of these phrases keeps working, but is left out of the reference.
+HIDING_PHRASES = ("For internal use", "Kept only for compatibility")
 # Clients accept or return the types in these modules. A test fails until a new one has a short import path.
 CLIENT_TYPES = (
     "quorate.cluster.client.async_client",
@@ -86,7 +88,7 @@ def is_exception(obj: Object) -> bool:
 
 
 def members(owner: Class) -> list[Object]:
-    """Return the public members of a class, except those that it inherits from an exported class."""
+    """Return the public members of a class, except internal ones and those inherited from an exported class."""
     exported = [base for base in owner.mro() if base in exports(MODULES + PACKAGES)]
     listed_elsewhere = {each for base in exported for each in (base, *base.mro())}
     found: dict[str, Object] = {}
@@ -94,7 +96,12 @@ def members(owner: Class) -> list[Object]:
         for name, member in each.members.items():
             if isinstance(member, Object) and not name.startswith("_"):
                 found.setdefault(name, member)
-    return list(found.values())
+    return [member for member in found.values() if not _is_hidden(member)]
+
+
+def _is_hidden(member: Object) -> bool:
+    text = " ".join(member.docstring.value.split()) if member.docstring else ""
+    return any(phrase in text for phrase in HIDING_PHRASES)
 
 
 def is_callable_or_property(member: Object) -> bool:

@@ -154,7 +154,10 @@ class Handler:
         return effective
 
     def check_handler(self) -> Handler | None:
-        """Return the declaration under which the executor runs this handler's check, or `None` without a check."""
+        """Return the declaration under which the executor runs this handler's check, or `None` without a check.
+
+        For internal use.
+        """
         if self.check is None:
             return None
         is_io_bound = self.lane is not None and self.lane.resource is Resource.IO
@@ -176,12 +179,12 @@ class Handler:
         )
 
     def to_fields(self) -> list[object]:
-        """Return the declaration as a list of plain values, which a worker sends to its node."""
+        """Return the declaration as a list of plain values, which a worker sends to its node. For internal use."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: list[object]) -> Handler:
-        """Rebuild a declaration from plain values.
+        """Rebuild a declaration from plain values. For internal use.
 
         Args:
             fields: The result of `to_fields`.

@@ -62,12 +62,12 @@ class CheckTerms:
     is_async: bool = False
 
     def to_fields(self) -> list[object]:
-        """Return the settings as a list of plain values."""
+        """Return the settings as a list of plain values. For internal use."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: list[object]) -> CheckTerms:
-        """Rebuild the settings from plain values.
+        """Rebuild the settings from plain values. For internal use.
 
         Args:
             fields: The result of `to_fields`.

@@ -88,18 +88,21 @@ class Source:
         return self.kind is Kind.REMOTE
 
     def again(self) -> Source:
-        """Return a copy with a new version, for reloading: `1.4` becomes `1.4+1`, and then `1.4+2`."""
+        """Return a copy with a new version, for reloading: `1.4` becomes `1.4+1`, and then `1.4+2`.
+
+        For internal use.
+        """
         version, _, count = self.version.rpartition("+")
         again = f"{version}+{int(count) + 1}" if version and count.isdecimal() else f"{self.version}+1"
         return replace(self, version=again)
 
     def to_fields(self) -> list[object]:
-        """Return the source as a list of plain values, which is sent to a starting worker."""
+        """Return the source as a list of plain values, which is sent to a starting worker. For internal use."""
         return to_fields(self)
 
     @staticmethod
     def from_fields(fields: object) -> Source:
-        """Rebuild a source from plain values.
+        """Rebuild a source from plain values. For internal use.
 
         Args:
             fields: The result of `to_fields`.

@@ -134,7 +134,7 @@ class TaskFuture(Future[Any]):
         return self._request_cancel()
 
     def conclude(self, outcome: Outcome) -> None:
-        """Complete the future. Only the executor calls this method.
+        """Complete the future. For internal use, by the executor.
 
         Args:
             outcome: The outcome of the run, which becomes the future's result or exception.

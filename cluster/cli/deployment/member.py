@@ -55,7 +55,7 @@ def add(
 member.command("drain")(drain)
 
 
-@member.command("finish-upgrade")
+@member.command("finish-upgrade", hidden=True)  # kept only for compatibility
 @with_client
 def finish_upgrade(client: Client, timeout_s: TimeoutOption = TIMEOUT_S, json_output: JsonOption = False) -> None:
     """Finish a rolling upgrade without waiting for old or absent nodes.

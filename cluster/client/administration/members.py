@@ -110,6 +110,8 @@ class MemberMethods(BlockingCalls):
     def finish_upgrade(self, timeout_s: float | None = None) -> list[str]:
         """Finish a rolling upgrade without waiting for old or absent nodes. Safe to repeat, but cannot be undone.
 
+        Kept only for compatibility.
+
         Only a rolling upgrade from 0.1.0 or 0.2.0 to 0.3.0 or 0.4.0 waits for nodes. Afterward, older nodes are refused
         until they are upgraded. Stop any that still run.
 

@@ -138,6 +138,8 @@ class ClusterApi:
     def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
         """Finish an upgrade from version 0.1 or 0.2, which the leader also does by itself. Safe to repeat.
 
+        Kept only for compatibility.
+
         Args:
             who: Name of the operator; unused.
             timeout_s: Deadline in seconds.

@@ -67,6 +67,13 @@ def test_every_exported_name_is_in_the_reference() -> None:
     assert exported - set(public_api().values()) == {"quorate.checks", "quorate.testing"}
 
 
+@pytest.mark.parametrize(
+    "text", ["internal use", "Client.move", "finish_upgrade", "finish-upgrade", "add_made", "to_fields", ".conclude"]
+)
+def test_internal_members_are_left_out(generated: dict[str, str], text: str) -> None:
+    assert [name for name, page in generated.items() if text in page] == []
+
+
 def test_no_import_path_depends_on_the_folders_of_the_cluster_package() -> None:
     internal = [path for path in public_api().values() if path.startswith("quorate.cluster.")]
     assert internal == [], "export these from quorate/views.py or quorate/client.py"
