@@ -167,8 +167,8 @@ def handler(
         isolate: Never share a process with another running task, so that the handler can always be killed. Cannot be
             combined with `threads`.
         threads: The handler is thread-safe, so many of its I/O-bound tasks can run in the threads of one process.
-        max_running: Shorthand for a concurrency limit of this handler on each node. Unlike a `Limit`, it needs no ledger
-            call, and cannot be shared or raised at run time. By default there is no limit.
+        max_running: Shorthand for a concurrency limit of this handler on each node. Unlike a `Limit`, it needs no
+            ledger call, and cannot be shared or raised at run time. By default there is no limit.
         max_rate: The same for a rate limit, in task starts per second on each node. The starts are spread evenly.
         recycle_after: Replace a worker process after about this many tasks of the handler, for example because it leaks
             memory.

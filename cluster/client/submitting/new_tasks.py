@@ -167,7 +167,7 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
 
 
 def _warn_if_ambiguous(handler: str, option_keywords: tuple[str, ...]) -> tuple[str, ...]:
-    """Warn if this process declares the handler with such parameters. Otherwise return the keywords for a node to check."""
+    """Warn if this process declares the handler with such parameters. Otherwise return them for a node to check."""
     declared = named_function(handler)
     warning = "" if declared is None else ambiguous_option_warning(handler, [declared.parameters], option_keywords)
     if not warning:
