@@ -14,7 +14,8 @@ class StopFlag:
     """
 
     def __init__(self) -> None:
-        self.is_set, self._gate = False, threading.Lock()
+        self.is_set = False
+        self._gate = threading.Lock()
         self._gate.acquire()
 
     def set(self, *_: object) -> None:

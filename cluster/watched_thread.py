@@ -34,7 +34,10 @@ class WatchedThread:
     def __init__(
         self, name: str, run: Callable[[], None], failed: Failed, wake: Wake = lambda: None, stop_s: float = STOP_S
     ) -> None:
-        self._run, self._failed, self._wake, self._stop_s = run, failed, wake, stop_s
+        self._run = run
+        self._failed = failed
+        self._wake = wake
+        self._stop_s = stop_s
         self.stopping = threading.Event()
         self._thread = threading.Thread(target=self._run_and_report, name=name, daemon=True)
         self.start = self._thread.start
@@ -58,8 +61,11 @@ class OnDemandThread:
     """A watched thread that exists only while it has work. `run` returns when it is idle or `stopping` is set."""
 
     def __init__(self, name: str, run: Callable[[], None], failed: Failed) -> None:
-        self._name, self._run, self._failed = name, run, failed
-        self.stopping, self._lock = threading.Event(), threading.Lock()
+        self._name = name
+        self._run = run
+        self._failed = failed
+        self.stopping = threading.Event()
+        self._lock = threading.Lock()
         self._thread: WatchedThread | None = None
         self._is_wanted = False  # whether `start` was called since `run` last began
 

@@ -130,13 +130,18 @@ class KeyService(KeyCalls, KeyReads):
         self._peers = [
             arguments.text("each peer", peer) for peer in arguments.sequence("peers", peers) if peer != listen
         ]
-        self._directory, self._cluster = Path(data_dir), cluster
+        self._directory = Path(data_dir)
+        self._cluster = cluster
         self._config = LedgerConfig(
             snapshot_every_s=snapshot_every_s, lease_s=lease_s, outwaits_previous_session=outwait_previous_session
         )
         self._sync = arguments.member("sync", SyncMode, sync)
-        self._tls, self._insecure, self._joining = tls, insecure, joining
-        self._tables, self._on_failure, self._bind = tables, on_failure, bind
+        self._tls = tls
+        self._insecure = insecure
+        self._joining = joining
+        self._tables = tables
+        self._on_failure = on_failure
+        self._bind = bind
         self.on_message: Callable[[str, bytes], None] | None = None
         self.on_change: Callable[[], None] = lambda: None
         self.on_group_change: Callable[[], None] = lambda: None

@@ -40,7 +40,8 @@ class LedgerCalls:
     """A thread-safe tracker of calls. `send` must end every call exactly once, by its deadline."""
 
     def __init__(self, send: Send, wakeups: WakeupChains) -> None:
-        self._send, self._wakeups = send, wakeups
+        self._send = send
+        self._wakeups = wakeups
         self._lock = threading.Lock()
         self._unknown: OrderedDict[str, Repeat] = OrderedDict()  # by call ID: the function that repeats the call
         self._joined_ids = itertools.count(1)

@@ -87,7 +87,9 @@ class StoredLedger:
     def __init__(self, path: Path | LedgerSource, tables: Sequence[Table] = ()) -> None:
         self._ledger = LedgerMachine(tables)
         self.time_ms = 0  # wall-clock time of the latest command, or 0 if unknown
-        self.cluster, self.node, self.members = "", "", tuple[str, ...]()
+        self.cluster = ""
+        self.node = ""
+        self.members = tuple[str, ...]()
         self._last: LogEntry  # the last log entry, as (command, index, term)
         self._before: LogEntry  # the entry before it, which a snapshot also stores
         try:

@@ -107,11 +107,14 @@ class Celery:
         set_as_current: bool = True,
         **settings: Any,
     ) -> None:
-        self.main, self.connection = main, Connection(lambda: self.conf.broker_url)
+        self.main = main
+        self.connection = Connection(lambda: self.conf.broker_url)
         self.task_cls = task_cls or self.task_cls
         self.tasks: dict[str, BaseTask] = {}
-        self.on_after_configure, self.on_after_finalize = ApplicationSignal(), ApplicationSignal()
-        self.control, self.loader = Control(self), Loader(self.load_tasks)
+        self.on_after_configure = ApplicationSignal()
+        self.on_after_finalize = ApplicationSignal()
+        self.control = Control(self)
+        self.loader = Loader(self.load_tasks)
         # Set once loading has finished, if the schedules are kept in django-celery-beat.
         self._database_schedules: django_beat.DatabaseSchedules | None = None
         # By task name, a function that creates the task again after `app.Task` was replaced.

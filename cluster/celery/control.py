@@ -73,7 +73,8 @@ class Inspect:
     """Reports on nodes and their tasks. Each method returns a dictionary by worker name, or None if no node responds."""
 
     def __init__(self, app: Application, destination: str | Sequence[str] | None, pattern: str | None) -> None:
-        self._app, self._pattern = app, pattern or "*"
+        self._app = app
+        self._pattern = pattern or "*"
         self._destination = [destination] if isinstance(destination, str) else destination
 
     def ping(self) -> Replies:

@@ -75,7 +75,8 @@ class Reject(TaskPredicate):
 
     def __init__(self, reason: object = None, requeue: bool = False) -> None:
         super().__init__(reason, requeue)
-        self.reason, self.requeue = reason, requeue
+        self.reason = reason
+        self.requeue = requeue
 
     def __repr__(self) -> str:
         return f"reject requeue={self.requeue}: {self.reason}"
@@ -96,7 +97,9 @@ class Retry(RetryLater, TaskPredicate):
     def __init__(self, message: str | None = None, exc: BaseException | None = None, when: float = 0.0) -> None:
         why = message or f"Retry in {when:g}s" + ("" if exc is None else f": {exc!r}")
         super().__init__(when, why)
-        self.message, self.exc, self.when = message, exc, when
+        self.message = message
+        self.exc = exc
+        self.when = when
 
 
 class Replaced(RetryLater):
@@ -104,4 +107,5 @@ class Replaced(RetryLater):
 
     def __init__(self, arguments: bytes, after: bytes) -> None:
         super().__init__(0.0, "the task waits for the tasks that replace it")
-        self.next_arguments, self._next_after = arguments, after
+        self.next_arguments = arguments
+        self._next_after = after

@@ -236,7 +236,9 @@ class EagerResult(AsyncResult):
 
     def __init__(self, id: object, value: Any, state: str, traceback: str | None = None) -> None:
         super().__init__(id)
-        self._value, self._eager_state, self._traceback = value, state, traceback
+        self._value = value
+        self._eager_state = state
+        self._traceback = traceback
 
     def get(self, timeout: float | None = None, propagate: bool = True, **unused: object) -> Any:
         if propagate and self._eager_state in states.PROPAGATE_STATES:

@@ -42,7 +42,8 @@ class Inspection:
     """One command with its `arguments`. Each report is fetched once for the replies of all workers."""
 
     def __init__(self, broker: Broker, arguments: Mapping[str, Any]) -> None:
-        self._broker, self._arguments = broker, arguments
+        self._broker = broker
+        self._arguments = arguments
 
     @cached_property
     def workers(self) -> dict[str, NodeView]:

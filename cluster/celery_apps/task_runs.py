@@ -76,7 +76,9 @@ class TaskRun:
     """One run of a message. It is also the pool of its `Request`, which runs the task in this process."""
 
     def __init__(self, queued: QueuedTask, context: Context, message: Message) -> None:
-        self._queued, self._context, self._message = queued, context, message
+        self._queued = queued
+        self._context = context
+        self._message = message
         self._options = message["properties"].get(OPTIONS) or {}
         self._next: Message | None = None  # replaces the message in the next attempt
         self._error: BaseException | None = None

@@ -100,7 +100,8 @@ class _Chart:
     """The SVG timeline: a row of fault bars for each node and for the broker, above a plot of task latencies."""
 
     def __init__(self, result: RunResult) -> None:
-        self._result, self._history = result, result.history
+        self._result = result
+        self._history = result.history
         history = self._history
         self._start_s = history.started_s
         ends = [fault.ended_s for fault in history.faults] + [

@@ -66,10 +66,15 @@ class Sandbox:
         grace_s: float,
         stray_environment: Mapping[str, str] = {},
     ) -> None:
-        self._cluster, self.brokers, self.network, self.machines = cluster, brokers, network, machines
-        self.orders, self._grace_s = orders, grace_s
+        self._cluster = cluster
+        self.brokers = brokers
+        self.network = network
+        self.machines = machines
+        self.orders = orders
+        self._grace_s = grace_s
         self.is_aborted = threading.Event()
-        self.directory, self.stray_environment = cluster.directory, stray_environment
+        self.directory = cluster.directory
+        self.stray_environment = stray_environment
         state = read_state(cluster.directory)
         nodes = state["nodes"]
         self.prefix = str(state["prefix"])

@@ -443,7 +443,8 @@ class AsyncSubmitter:
     """Submits tasks with the options that were passed to `AsyncClient.options`."""
 
     def __init__(self, client: AsyncClient, options: TaskOptions) -> None:
-        self._client, self._options = client, options
+        self._client = client
+        self._options = options
 
     @overload
     async def submit(self, handler: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> AsyncTaskHandle[R]: ...

@@ -420,7 +420,8 @@ class Submitter:
     """Submits tasks with the options that were passed to `Client.options`."""
 
     def __init__(self, client: Client, options: TaskOptions) -> None:
-        self._client, self._options = client, options
+        self._client = client
+        self._options = options
 
     @overload
     def submit(self, handler: Callable[P, R], /, *args: P.args, **kwargs: P.kwargs) -> TaskHandle[R]: ...

@@ -63,7 +63,8 @@ class RemainingTasks:
     """
 
     def __init__(self, keys: Sequence[int], started_at: float) -> None:
-        self.open, self.started_at = _parts(keys), started_at
+        self.open = _parts(keys)
+        self.started_at = started_at
         self.ended: deque[int] = deque()
         self.late: list[int] = []
         self.poll_at = started_at
@@ -76,7 +77,8 @@ class GroupFollower:
     """Follows a fixed set of task keys. Its methods return steps, which the client runs."""
 
     def __init__(self, conversation: Conversation, keys: Sequence[int]) -> None:
-        self._conversation, self._keys = conversation, keys
+        self._conversation = conversation
+        self._keys = keys
         self._is_small = len(keys) <= TASKS_MAX
         self._unfinished_count, self._progress_at = 0, 0.0  # as of the last pause that found the count changed
         self.now = conversation.clock

@@ -60,7 +60,8 @@ class _Handle(Generic[AnyClient, Returned]):
 
     def __init__(self, client: AnyClient, key: int, *, is_new: bool = True) -> None:
         self._client = client
-        self.key, self.is_new = key, is_new
+        self.key = key
+        self.is_new = is_new
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}(key={self.key})"
@@ -220,7 +221,8 @@ class _Group(Sequence[AnyHandle]):
 
     def __init__(self, keys: Sequence[int], follower: GroupFollower, handle: Callable[[int], AnyHandle]) -> None:
         self.keys = tuple(keys)
-        self._follower, self._handle = follower, handle
+        self._follower = follower
+        self._handle = handle
 
     def __len__(self) -> int:
         return len(self.keys)
@@ -257,7 +259,8 @@ class TaskGroup(_Group[TaskHandle[Returned]]):
         self, client: BlockingClient, keys: Sequence[int], following: GroupFollower, run: Callable[..., Any]
     ) -> None:
         super().__init__(keys, following, lambda key: TaskHandle(client, key))
-        self._client, self._run = client, run
+        self._client = client
+        self._run = run
 
     def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
         """Count the tasks in each state. This needs one request per 200,000 tasks.
@@ -352,7 +355,8 @@ class AsyncTaskGroup(_Group[AsyncTaskHandle[Returned]]):
         self, client: AwaitableClient, keys: Sequence[int], following: GroupFollower, run: Callable[..., Awaitable[Any]]
     ) -> None:
         super().__init__(keys, following, lambda key: AsyncTaskHandle(client, key))
-        self._client, self._run = client, run
+        self._client = client
+        self._run = run
 
     async def progress(self, timeout_s: float = TIMEOUT_S) -> TaskCounts:
         """Count the tasks in each state. See `TaskGroup.progress`."""

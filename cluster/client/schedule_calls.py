@@ -95,8 +95,11 @@ class _ScheduleCallsBase(Generic[Handle]):
         caller: Callable[[], str],
         timeout_s: float,
     ) -> None:
-        self._conversation, self._run = conversation, run
-        self._handle, self._caller, self._timeout_s = handle, caller, timeout_s
+        self._conversation = conversation
+        self._run = run
+        self._handle = handle
+        self._caller = caller
+        self._timeout_s = timeout_s
 
     def _add(self, schedule: Schedule, is_replacing: bool, who: str | None) -> Any:
         return self._run(

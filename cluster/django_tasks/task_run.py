@@ -59,7 +59,9 @@ class TaskRun:
         secret, *_former_secrets = signing_secrets()
 
         self._result = result = new_result(task, result_id.signed(secret), result_id.enqueued_ms, args, kwargs)
-        self._function, self._kwargs, self._has_returned = task.func, kwargs, False
+        self._function = task.func
+        self._kwargs = kwargs
+        self._has_returned = False
         self._args = [TaskContext(task_result=result, quorate=context), *args] if task.takes_context else args
         self._signal_kwargs = {"sender": type(task.get_backend()), "task_result": result}
 

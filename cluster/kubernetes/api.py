@@ -30,7 +30,8 @@ class StatefulSet:
 
     def __init__(self, name: str) -> None:
         try:
-            self._host, self._port = os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"])
+            self._host = os.environ["KUBERNETES_SERVICE_HOST"]
+            self._port = int(os.environ["KUBERNETES_SERVICE_PORT"])
             namespace = (SERVICE_ACCOUNT / "namespace").read_text().strip()
         except (KeyError, OSError, ValueError):
             raise SettingsError("this command must run in a Kubernetes pod that has a service account token") from None

@@ -20,7 +20,8 @@ class Updater:
     """Replaces the outdated pods of `voters`. `addresses` are those of their API."""
 
     def __init__(self, voters: StatefulSet, addresses: Sequence[str]) -> None:
-        self._voters, self._addresses = voters, addresses
+        self._voters = voters
+        self._addresses = addresses
         self._has_finished = False
         self._waits_for = "it is starting"
 

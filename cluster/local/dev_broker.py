@@ -101,8 +101,10 @@ class DevBroker:
         saved = _read_state(self._dir)
         self.port: int = port or saved.get("port") or free_ports(1)[0]
         self._controller_port: int = saved.get("controller_port") or free_ports(1)[0]
-        self._protocols, self._properties = dict(listeners or {}), dict(properties or {})
-        self._first_broker, self._version = joins, version
+        self._protocols = dict(listeners or {})
+        self._properties = dict(properties or {})
+        self._first_broker = joins
+        self._version = version
         self._ports = {name: free_ports(1)[0] for name in self._protocols}
         self._advertised_host = listeners_dialled_at
 

@@ -126,9 +126,12 @@ class LocalCluster:
             "result_ttl_s": result_ttl_s,
             "voters": voters,
         }
-        self._has_web, self._peer_host, self._kafka_by_node = web, peer_host, kafka_by_node
+        self._has_web = web
+        self._peer_host = peer_host
+        self._kafka_by_node = kafka_by_node
         self._workers_by_node = workers_by_node
-        self._environment, self._take_over_topics = environment, take_over_topics
+        self._environment = environment
+        self._take_over_topics = take_over_topics
         self._children: list[subprocess.Popen[bytes]] = []
 
     @classmethod

@@ -60,7 +60,8 @@ class Housekeeping:
         self._chores = chores
         wake = self._context.limits.has_changed.set
         self._thread = WatchedThread("housekeeping", self._run, self._context.failed, wake, STOP_S)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():

@@ -316,7 +316,8 @@ class OutboxSubmitter:
     """Writes tasks to the outbox with the options that were passed to `Outbox.options`."""
 
     def __init__(self, outbox: Outbox, options: TaskOptions) -> None:
-        self._outbox, self._options = outbox, options
+        self._outbox = outbox
+        self._options = options
 
     @overload
     def submit(

@@ -86,7 +86,8 @@ class OutboxTable:
         )
         columns = ", ".join(_COLUMNS)
         due = f"FROM {name} WHERE try_ms <= :now_ms ORDER BY try_ms, id LIMIT :count"
-        self.select_sizes, self.select_due = f"SELECT LENGTH(arguments) {due}", f"SELECT {columns} {due}"
+        self.select_sizes = f"SELECT LENGTH(arguments) {due}"
+        self.select_due = f"SELECT {columns} {due}"
         self.select_newest_id = f"SELECT MAX(id) FROM {name}"
         self.select_with_order_key = (
             f"SELECT id, options, try_ms FROM {name} WHERE id > :after AND id < :before AND options LIKE :pattern "

@@ -60,7 +60,9 @@ class Relay:
     """
 
     def __init__(self, client: Client, table: OutboxTable, connect: Callable[[], Any]) -> None:
-        self._client, self._table, self._connect = client, table, connect
+        self._client = client
+        self._table = table
+        self._connect = connect
         self._stop = StopFlag()
         self._thread = WatchedThread("quorate-outbox", self._run, self._failed, wake=self._stop.set)
         self._database_outage = _OutageLog("the database")

@@ -44,7 +44,9 @@ class Connections:
     """
 
     def __init__(self, api: Any, access: Access | None, discard: Callable[[Any], object]) -> None:
-        self._api, self._access, self._discard = api, access, discard
+        self._api = api
+        self._access = access
+        self._discard = discard
         self._lock = threading.Lock()
         self._by_address: dict[str, _Connection] = {}
         self._replaced: set[_Connection] = set()  # each is closed when its last call ends

@@ -45,7 +45,8 @@ class ApiServer:
         await_majority: Callable[[float], None] | None = None,
         when_finished: WhenFinished | None = None,
     ) -> None:
-        self._address, self._guard = address, guard or Guard()
+        self._address = address
+        self._guard = guard or Guard()
         self._threads = CallThreads(THREADS)
         self._health_thread = ThreadPoolExecutor(1, "quorate-health")
         self._servicer = Servicer(api, await_majority)

@@ -84,7 +84,8 @@ class DirectCall:
 
     def __init__(self, timeout_s: float) -> None:
         self._deadline = time.monotonic() + timeout_s
-        self.code, self.details = grpc.StatusCode.UNKNOWN, ""
+        self.code = grpc.StatusCode.UNKNOWN
+        self.details = ""
         self.retry_after_s: float | None = None
 
     def time_remaining(self) -> float:

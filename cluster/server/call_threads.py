@@ -23,7 +23,9 @@ class CallThreads(Executor):
     """
 
     def __init__(self, threads_max: int, idle_s: float = IDLE_S) -> None:
-        self._unstarted, self._idle_s, self._lock = threads_max, idle_s, threading.Lock()
+        self._unstarted = threads_max
+        self._idle_s = idle_s
+        self._lock = threading.Lock()
         self._waiting: deque[_Call] = deque()
         self._idle: list[queue.SimpleQueue[_Call | None]] = []  # a stack, so that a trickle of calls keeps one thread
         self._is_shut_down = False

@@ -14,7 +14,9 @@ class ReloadingTlsContext:
     """Provides the TLS context, and keeps the old certificate if the new files cannot be used."""
 
     def __init__(self, files: TlsFiles, *, needs_client_certificate: bool = False) -> None:
-        self._files, self._needs_client_certificate, self._contents = files, needs_client_certificate, files.contents()
+        self._files = files
+        self._needs_client_certificate = needs_client_certificate
+        self._contents = files.contents()
         self._context = self._load()
 
     def context(self) -> ssl.SSLContext:

@@ -40,7 +40,8 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     submit_port: pb.SubmitPort | None = None
 
     def __init__(self, api: NodeApi, await_majority: Callable[[float], None] | None = None) -> None:
-        self._api, self._await_majority = api, await_majority
+        self._api = api
+        self._await_majority = await_majority
 
     def Submit(self, request: pb.SubmitRequest, context: grpc.ServicerContext) -> pb.SubmitResponse:
         response = self.submit(request, context)

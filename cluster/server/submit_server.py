@@ -50,7 +50,10 @@ class SubmitServer:
         advertised_port: int,
         guard: Guard,
     ) -> None:
-        self._submit, self._address, self._advertised_port, self._guard = submit, address, advertised_port, guard
+        self._submit = submit
+        self._address = address
+        self._advertised_port = advertised_port
+        self._guard = guard
         self._proof = secrets.token_bytes(PROOF_BYTES)
         self._listener: socket.socket | None = None
         self._connections: set[socket.socket] = set()

@@ -40,8 +40,11 @@ class Delivery:
         store: Callable[[StoreInstruction, Record], None],
         cancelling: Container[int],
     ) -> None:
-        self.record, self._ledger, self._store = record, ledger, store
-        self._life, self._now = TaskLife(), 0.0
+        self.record = record
+        self._ledger = ledger
+        self._store = store
+        self._life = TaskLife()
+        self._now = 0.0
         self.pending: Task | None = None
         self.is_check = False
         self.handle(events.SessionOpened(session=ledger.session))

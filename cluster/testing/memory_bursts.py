@@ -17,7 +17,9 @@ class MemoryBursts:
     """Not thread-safe. `table` must be a table of `ledger`."""
 
     def __init__(self, ledger: SingleLedger, table: BurstTable, now_ms: Callable[[], int]) -> None:
-        self._ledger, self._table, self._now_ms = ledger, table, now_ms
+        self._ledger = ledger
+        self._table = table
+        self._now_ms = now_ms
 
     def submit(self, task: NewTask, envelope: bytes, store: Callable[[int, Delayed], None]) -> Submitted:
         """Submit a validated task. `store` receives the key and the new record of the task that covers it."""

@@ -107,7 +107,9 @@ class MemoryCluster(MemoryQueues):
         first_key: int = 1,
     ) -> None:
         table, orders, self._pauses = SchedulesTable(), OrderTable(), LimitPauses()
-        self._handlers, self._now_ms, self._arguments_of = handlers, now_ms, arguments_of
+        self._handlers = handlers
+        self._now_ms = now_ms
+        self._arguments_of = arguments_of
         self._ledger = SingleLedger([table, orders, orders.bursts, self._pauses], first_key=first_key)
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)
         self.tasks = MemoryTasks(

@@ -34,7 +34,8 @@ class MemoryDead:
     """A dead-letter queue that returns all results in one page."""
 
     def __init__(self, ledger: SingleLedger, *, now_ms: Callable[[], int]) -> None:
-        self._ledger, self._now_ms = ledger, now_ms
+        self._ledger = ledger
+        self._now_ms = now_ms
         self._records: list[StoredRecord] = []
         self._settled: set[int] = set()
         self._unsettled: set[int] = set()

@@ -44,8 +44,11 @@ class MemorySchedules:
         validate: Callable[[str, CallShape | None, str, str], None],
         submit: Callable[[NewTask], Submitted],
     ) -> None:
-        self._ledger, self._table, self._now_ms = ledger, table, now_ms
-        self._validate, self._submit = validate, submit
+        self._ledger = ledger
+        self._table = table
+        self._now_ms = now_ms
+        self._validate = validate
+        self._submit = submit
         self._agenda = Agenda()
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str) -> bool:

@@ -116,8 +116,12 @@ class MemoryTasks:
         now_ms: Callable[[], int],
         on_dead: Callable[[int, bytes], None],
     ) -> None:
-        self._ledger, self._handlers, self._now_ms, self._on_dead = ledger, handlers, now_ms, on_dead
-        self._bursts, self._pauses = MemoryBursts(ledger, bursts, now_ms), pauses
+        self._ledger = ledger
+        self._handlers = handlers
+        self._now_ms = now_ms
+        self._on_dead = on_dead
+        self._bursts = MemoryBursts(ledger, bursts, now_ms)
+        self._pauses = pauses
         self.known = KnownHandlers(handlers, HandlerDirectory, lambda: NO_RULES, tuple, Guarantee.AT_LEAST_ONCE)
         self._retry_planner = RetryPlanner(NODE, handlers=handlers, node=NODE, random=lambda: 0.0)
         self._classifier = RecordClassifier(HandlerTerms(handlers), _NoDeaths(), OperatorRules)

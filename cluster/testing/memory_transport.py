@@ -68,7 +68,8 @@ class MemoryTransports:
     address = ADDRESS
 
     def __init__(self, *, at_once: bool = False, now: datetime | None = None) -> None:
-        self._clock, self._lock = MemoryClock(now), RLock()
+        self._clock = MemoryClock(now)
+        self._lock = RLock()
         # Tests may share a database in which task keys (IDs) are recorded. Creating a task takes more than a
         # microsecond, so starting at the current time keeps the keys of successive clusters distinct.
         first_key = time.time_ns() // 1000

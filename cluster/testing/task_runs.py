@@ -59,7 +59,9 @@ class TaskRuns:
     """Runs the tasks of `cluster`. `lock` is held for every access to `cluster`, but never while a handler runs."""
 
     def __init__(self, cluster: MemoryCluster, clock: MemoryClock, lock: RLock, *, at_once: bool) -> None:
-        self._cluster, self._clock, self._lock = cluster, clock, lock
+        self._cluster = cluster
+        self._clock = clock
+        self._lock = lock
         self.at_once = at_once
         self._starting: set[int] = set()  # taken from the queue by a caller that is about to run them
 

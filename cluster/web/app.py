@@ -63,7 +63,8 @@ class WebApp:
     """Builds the ASGI application, `app`. Until the node has started, it serves only probes and static files."""
 
     def __init__(self, settings: NodeSettings, node: Node, access: PageAccess) -> None:
-        self._node, self._authorizer = node, RequestAuthorizer(node, access)
+        self._node = node
+        self._authorizer = RequestAuthorizer(node, access)
         self._metrics = NodeMetrics(node)
         self._calls = NodeCalls(settings, node)
         self._feeds = Feeds(live_parts(self._calls))

@@ -19,7 +19,8 @@ class RequestAuthorizer:
     """Applies `access` to requests, and refuses all of them until the node has started."""
 
     def __init__(self, node: Node, access: PageAccess) -> None:
-        self._node, self._access = node, access
+        self._node = node
+        self._access = access
 
     def authorize(self, request: Request, needed: Role = Role.READ, *, with_cookie: bool = True) -> Visitor:
         """Return the sender of a request that needs the role `needed`. Raises `HTTPException`."""

@@ -59,7 +59,9 @@ class PageAccess:
     """
 
     def __init__(self, callers: Sequence[Caller], *, is_local: bool, proxy_host: str = "") -> None:
-        self._callers, self._is_local, self._proxy_host = callers, is_local, proxy_host
+        self._callers = callers
+        self._is_local = is_local
+        self._proxy_host = proxy_host
         self._host_names = {*LOCAL_NAMES, _host_name(proxy_host)} - {""}
 
     def admit(

@@ -41,7 +41,8 @@ class WebServer:
     """
 
     def __init__(self, address: str, app: ASGIApp, files: TlsFiles | None, on_shutdown: Callable[[], None]) -> None:
-        self._address, self._on_shutdown = address, on_shutdown
+        self._address = address
+        self._on_shutdown = on_shutdown
         self._certificate = None if files is None else ReloadingTlsContext(files)
         config = uvicorn.Config(
             app if files is None else _PlainProbes(app),

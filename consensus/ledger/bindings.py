@@ -45,7 +45,8 @@ class Bindings:
     opcodes = (Opcode.BIND, Opcode.CONFIRM, Opcode.UNBIND)
 
     def __init__(self, blocks: Blocks, executed: Executed) -> None:
-        self._blocks, self._executed = blocks, executed
+        self._blocks = blocks
+        self._executed = executed
         self._values: PackedMap[str] = PackedMap()
         self._sweep_shard = 0
         self._earliest_ms: dict[int, int] = {}  # by shard, where known: no binding expires before this time

@@ -73,7 +73,9 @@ class Claims:
     opcodes = (Opcode.CLAIM, Opcode.RELEASE, Opcode.FAIL, Opcode.DOUBT, Opcode.RESOLVE)
 
     def __init__(self, sessions: Sessions, blocks: Blocks, executed: Executed) -> None:
-        self._sessions, self._blocks, self._executed = sessions, blocks, executed
+        self._sessions = sessions
+        self._blocks = blocks
+        self._executed = executed
         self._rows = ClaimRows()
         self._doubts: PackedMap[int] = PackedMap()  # the `Doubt` of each key in doubt
         self.doubts_ended = 0  # increases when a key stops being in doubt, so that readers can poll; not replicated

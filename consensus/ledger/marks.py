@@ -97,7 +97,9 @@ class Marks:
     opcodes = (Opcode.EXECUTE, Opcode.EXECUTE_CLAIMED, Opcode.CANCEL)
 
     def __init__(self, sessions: Sessions, executed: Executed, claims: Claims) -> None:
-        self._sessions, self._executed, self._claims = sessions, executed, claims
+        self._sessions = sessions
+        self._executed = executed
+        self._claims = claims
         self.double_effect_count = 0
         self._double_effects: dict[tuple[int, int, int], DoubleEffect] = {}  # by key, session, attempt
         self._winners: dict[int, _Winner] = {}  # by key

@@ -47,8 +47,11 @@ class SingleLedger:
 
     def __init__(self, tables: Sequence[Table] = (), *, first_key: int = FIRST_KEY) -> None:
         machine = LedgerMachine(tables)
-        self._sessions, self._blocks, self._executed = machine.sessions, machine.blocks, machine.executed
-        self._bindings, self._claims = machine.bindings, machine.claims
+        self._sessions = machine.sessions
+        self._blocks = machine.blocks
+        self._executed = machine.executed
+        self._bindings = machine.bindings
+        self._claims = machine.claims
         self._blocks.next_key = first_key
         command_tables: list[Table] = [machine.claims, machine.marks, *tables]
         self._by_opcode = {opcode: table for table in command_tables for opcode in table.opcodes}

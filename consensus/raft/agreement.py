@@ -51,8 +51,12 @@ class Agreement:
         proposals: Proposals,
         machine: StateMachine,
     ) -> None:
-        self._environment, self._library, self._log = environment, library, log
-        self._peers, self._proposals, self._machine = peers, proposals, machine
+        self._environment = environment
+        self._library = library
+        self._log = log
+        self._peers = peers
+        self._proposals = proposals
+        self._machine = machine
         self._name = environment.node
         self.linked: set[str] = set()
         self.problem = ""

@@ -38,8 +38,12 @@ class Campaigns:
 
     def __init__(self, environment: Environment, library: Library, log: DurableLog, agreement: Agreement) -> None:
         self._agreement = agreement
-        self._environment, self._library, self._log = environment, library, log
-        self._name, self._links, self._clock = environment.node, environment.links, environment.clock
+        self._environment = environment
+        self._library = library
+        self._log = log
+        self._name = environment.node
+        self._links = environment.links
+        self._clock = environment.clock
         self.unanimous = False  # whether every member granted the pre-vote for the current campaign
         self.must_campaign = False  # whether the leader is transferring leadership to this node
         self._pre_vote = PreVote(self._name)

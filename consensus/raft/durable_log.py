@@ -62,16 +62,20 @@ class DurableLog:
         memberships: MembershipHistory,
         sync_interval_s: float,
     ) -> None:
-        self.journal, self.memberships = storage.journal, memberships
+        self.journal = storage.journal
+        self.memberships = memberships
         self.must_catch_up = storage.must_catch_up
         self.founding = storage.founding
         self.disk_full: str | None = None
         self.urgent = False  # whether the next `flush` must sync, regardless of the sync interval
-        self._environment, self._library, self._sync_interval_s = environment, library, sync_interval_s
+        self._environment = environment
+        self._library = library
+        self._sync_interval_s = sync_interval_s
         self._storage = storage
         self._is_catch_up_complete = False  # set by `caught_up`, until `flush` has cleared `must_catch_up`
         self._sync_at = self._disk_retry_at = 0.0
-        self.flush_count, self.flush_s = 0, 0.0
+        self.flush_count = 0
+        self.flush_s = 0.0
         self._acks: list[tuple[str, dict[str, Any]]] = []
 
     def end(self) -> LogEnd:

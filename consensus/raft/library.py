@@ -83,7 +83,8 @@ class Library:
         self, environment: Environment, members: tuple[str, ...], journal: Journal, callbacks: RaftCallbacks
     ) -> None:
         _check_version()
-        self.members, self._environment = members, environment
+        self.members = members
+        self._environment = environment
         with _GLOBALS:  # otherwise a node that another thread builds concurrently could get this node's journal
             _replace_globals(journal, environment.clock, callbacks.receive)
             self.node = _LibraryNode(environment, members, callbacks)
@@ -223,7 +224,8 @@ class _LibraryNode(SyncObj):  # type: ignore[misc]
     _SyncObj__newAppendEntriesTime: float
 
     def __init__(self, environment: Environment, members: tuple[str, ...], callbacks: RaftCallbacks) -> None:
-        self._environment, self._callbacks = environment, callbacks
+        self._environment = environment
+        self._callbacks = callbacks
         config = environment.config
         SyncObj.__init__(
             self,
@@ -281,7 +283,8 @@ class _LinkTransport(Transport):  # type: ignore[misc]
 
     def __init__(self, links: Links, callbacks: RaftCallbacks) -> None:
         super().__init__(None, None, ())
-        self._links, self._callbacks = links, callbacks
+        self._links = links
+        self._callbacks = callbacks
 
     def send(self, node: Any, message: dict[str, Any]) -> bool:
         if message["type"] == "request_vote":

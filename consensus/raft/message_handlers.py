@@ -52,7 +52,9 @@ class MessageHandlers:
         self._snapshots = snapshots
         self._machine = machine
         self.fatal_error: BaseException | None = None  # the error that must stop this node
-        self._name, self._links, self._clock = self._environment.node, self._environment.links, self._environment.clock
+        self._name = self._environment.node
+        self._links = self._environment.links
+        self._clock = self._environment.clock
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:
         problem = messages.validation_error(message)

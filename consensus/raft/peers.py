@@ -21,8 +21,10 @@ class Peers:
     """Dials the members and any invited nodes, and reports connection changes to Raft."""
 
     def __init__(self, environment: Environment, library: Library, replication: Replication) -> None:
-        self._name, self._links = environment.node, environment.links
-        self._library, self._replication = library, replication
+        self._name = environment.node
+        self._links = environment.links
+        self._library = library
+        self._replication = replication
         self._invited: dict[str, float] = {}  # the time at which each invitation expires
         for member in library.members:
             if member != self._name:

@@ -48,7 +48,9 @@ class Proposals:
         self._peers = peers
         self._replication = replication
         self._machine = machine
-        self._name, self._links, self._clock = self._environment.node, self._environment.links, self._environment.clock
+        self._name = self._environment.node
+        self._links = self._environment.links
+        self._clock = self._environment.clock
         self._waiting: deque[tuple[bytes, int | None]] = deque()  # command, and its proposer's applied index
         self._waiting_bytes = 0
         self._hand_over_ends_at = self._appended_at = float("-inf")

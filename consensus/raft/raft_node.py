@@ -82,11 +82,19 @@ class RaftNode:
         self._handlers = MessageHandlers(
             environment, library, log, campaigns, agreement, replication, proposals, storage.snapshots, machine
         )
-        self.library, self.log, self.snapshots = library, log, storage.snapshots
-        self.replication, self.agreement = replication, agreement
-        self.proposals, self.campaigns, self._peers, self._machine = proposals, campaigns, peers, machine
+        self.library = library
+        self.log = log
+        self.snapshots = storage.snapshots
+        self.replication = replication
+        self.agreement = agreement
+        self.proposals = proposals
+        self.campaigns = campaigns
+        self._peers = peers
+        self._machine = machine
         self._name = environment.node
-        self._clock, self._links, self._config = environment.clock, environment.links, environment.config
+        self._clock = environment.clock
+        self._links = environment.links
+        self._config = environment.config
         self._ticked_at = self._clock()
         # Called before each wait, to wake the threads whose calls have been answered. It may shorten the wait.
         self.before_wait: Callable[[float], float] = lambda wait_s: wait_s

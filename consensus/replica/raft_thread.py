@@ -77,9 +77,12 @@ class RaftThread:
         self.ledger = ledger
         self.has_session = threading.Event()
         self.failure: BaseException | None = None
-        self.node, self._on_failure, self._wakeups = node, on_failure, wakeups
+        self.node = node
+        self._on_failure = on_failure
+        self._wakeups = wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
-        self._on_change, self._reported_index = on_change, 0
+        self._on_change = on_change
+        self._reported_index = 0
         self._on_group_change = on_group_change
         self._reported_group: tuple[object, ...] = ()
         self._messages = MessageQueue()

@@ -63,7 +63,9 @@ class Replica:
         on_message: Callable[[str, bytes], None] = lambda _peer, _data: None,
     ) -> None:
         node, config, clock = environment.node, environment.config, environment.clock
-        self.node, self.config, self._contacts = node, config, environment.contacts
+        self.node = node
+        self.config = config
+        self._contacts = environment.contacts
         self.ledger = LedgerMachine() if ledger is None else ledger
         self.calls = GroupCommit(environment.rng.getrandbits(62))  # the argument is this process's random ID
         self.hashes = StateHashes(node)
@@ -71,7 +73,9 @@ class Replica:
         self.status = b""  # the application's status, sent to the peers in every ping
         self.peer_status: dict[str, tuple[float, bytes]] = {}  # the time and status of each peer's last ping
         self.round_trips_ms: dict[str, float] = {}
-        self._clock, self._wall_clock, self._links = clock, wall, environment.links
+        self._clock = clock
+        self._wall_clock = wall
+        self._links = environment.links
         self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
         self.on_message = on_message
         self._protocol_min = 0

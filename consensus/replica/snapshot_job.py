@@ -38,7 +38,9 @@ class SnapshotJob:
     """Takes one node's snapshots, one at a time. The Raft thread calls `step` in each tick."""
 
     def __init__(self, store: SnapshotStore, background: Executor, config: LedgerConfig, *, now: float) -> None:
-        self._store, self._background, self._config = store, background, config
+        self._store = store
+        self._background = background
+        self._config = config
         self._started_at = now
         self._retry_at = float("-inf")
         self._last_index, self._last_bytes = 1, 0  # of the newest snapshot

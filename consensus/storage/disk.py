@@ -141,7 +141,8 @@ class _OpenFile:
     """An open file that tracks its own end, because with `O_APPEND` Linux would make every `pwrite` append."""
 
     def __init__(self, handle: int, path: Path) -> None:
-        self._handle, self._path = handle, path
+        self._handle = handle
+        self._path = path
         self._end = os.fstat(handle).st_size
 
     def write(self, data: bytes) -> None:

@@ -75,7 +75,10 @@ class Journal:
         self, disk: Disk, reserve: Reserve, *, cluster: str, node: str, segment_bytes_max: int = SEGMENT_BYTES_MAX
     ) -> None:
         """Open a journal that `open_storage` created, or raise `DataDirectoryError`. `repairs` lists any repairs."""
-        self._disk, self._reserve, self._cluster, self._node = disk, reserve, cluster, node
+        self._disk = disk
+        self._reserve = reserve
+        self._cluster = cluster
+        self._node = node
         self._segment_bytes_max = segment_bytes_max
         self._slots = VoteSlots(disk, cluster=cluster, node=node)
         recovered = read_segments(disk, self._slots.vote, cluster=cluster, node=node)
@@ -83,7 +86,8 @@ class Journal:
         self._segments: list[Segment] = recovered.segments
         self._entries: list[LogEntry] = recovered.entries
         # These describe the newest segment. Its seed is the initial value for the CRCs of its records.
-        self._seed, self._header_bytes = recovered.header.seed, recovered.header.size_bytes
+        self._seed = recovered.header.seed
+        self._header_bytes = recovered.header.size_bytes
         self._file: DiskFile = disk.open(self._segments[-1].name)
         self._file.sync()  # a killed process may have left unflushed bytes, which count as durable from now on
         self._broken: OSError | None = None  # the permanent error, once one has occurred

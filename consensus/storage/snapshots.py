@@ -77,7 +77,9 @@ class SnapshotStore:
 
     def __init__(self, disk: Disk, *, cluster: str, node: str) -> None:
         self.damaged: list[str] = []
-        self._disk, self._cluster, self._node = disk, cluster, node
+        self._disk = disk
+        self._cluster = cluster
+        self._node = node
         self._lock = threading.Lock()
         self._corrupt: set[str] = set()
         self._pins: Counter[str] = Counter()
@@ -198,7 +200,9 @@ class SnapshotWriter:
     """Writes a snapshot from one thread at a time. Any `OSError` removes the file, and later sections are ignored."""
 
     def __init__(self, file: TemporaryFile, header: bytes, head: SnapshotHead, install: Install) -> None:
-        self._file, self._head, self._install = file, head, install
+        self._file = file
+        self._head = head
+        self._install = install
         self._hash = hashlib.sha256()
         self._append(header)
         body = bytes(msgpack.packb([list(head.last), list(head.before), list(head.members)]))
@@ -241,9 +245,13 @@ class SnapshotFile:
     def __init__(
         self, disk: Disk, name: str, index: int, term: int, size_bytes: int, sha256: bytes, unpin: Callable[[str], None]
     ) -> None:
-        self.name, self.index, self.term = name, index, term
-        self.size_bytes, self.sha256 = size_bytes, sha256
-        self._disk, self._unpin = disk, unpin
+        self.name = name
+        self.index = index
+        self.term = term
+        self.size_bytes = size_bytes
+        self.sha256 = sha256
+        self._disk = disk
+        self._unpin = unpin
         self._closed = False
 
     def read(self, offset: int, size_bytes: int) -> bytes:

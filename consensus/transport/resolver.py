@@ -30,7 +30,8 @@ class Resolver:
     """A non-blocking resolver. One thread calls `look_up`, and a DNS thread calls `found` after each lookup."""
 
     def __init__(self, clock: Callable[[], float], found: Callable[[], None]) -> None:
-        self._clock, self._found = clock, found
+        self._clock = clock
+        self._found = found
         self._cache: dict[str, tuple[float, ResolvedName]] = {}
         self._pending: set[str] = set()
         self._requests: queue.SimpleQueue[str | None] = queue.SimpleQueue()

@@ -32,7 +32,8 @@ class Cipher:
     """A TLS session that encrypts and decrypts bytes in memory."""
 
     def __init__(self, context: ssl.SSLContext, *, is_server: bool) -> None:
-        self._received, self._to_send = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._received = ssl.MemoryBIO()
+        self._to_send = ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._received, self._to_send, server_side=is_server)
         self.is_ready = False
         self._has_received = False

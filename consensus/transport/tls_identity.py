@@ -28,11 +28,13 @@ class TlsIdentity:
     """
 
     def __init__(self, files: TlsFiles, node: str, now: float) -> None:
-        self._files, self._node = files, node
+        self._files = files
+        self._node = node
         self.contexts = tls_contexts(files, node)
         self._last_contents = files.contents()
         self.ends = load_certificate(files.certificate, "").not_valid_after_utc
-        self._check_at, self._warn_at = now, now
+        self._check_at = now
+        self._warn_at = now
         self.check_files(now)
 
     def check_files(self, now: float) -> None:

@@ -212,7 +212,8 @@ class _DeadlineImap(imaplib.IMAP4):
     """An IMAP connection that the deadline can shut down at any point. It uses TLS unless `tls` is None."""
 
     def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, timeout_s: float, deadline: Deadline) -> None:
-        self._tls, self._deadline = tls, deadline
+        self._tls = tls
+        self._deadline = deadline
         super().__init__(host, port, timeout_s)
 
     def _create_socket(self, timeout: float | None) -> socket.socket:

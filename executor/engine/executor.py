@@ -141,7 +141,9 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         self.handlers: dict[str, Handler] = {}
         self.is_drained = False
         self._limits = Limits() if limits is None else limits
-        self._on_outcomes, self._on_done, self._on_run_times = on_outcomes, on_done, on_run_times
+        self._on_outcomes = on_outcomes
+        self._on_done = on_done
+        self._on_run_times = on_run_times
         self._intake = Intake()
         # The modules form the first source. An executor needs at least one source, even if that is empty.
         all_sources = (of_modules(tuple(modules)), *sources) if modules or not sources else tuple(sources)

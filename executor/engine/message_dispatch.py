@@ -43,7 +43,9 @@ class MessageDispatch:
         self.output: dict[int, str] = {}  # of running tasks, by key, until the owner thread reports it
         self.costs: list[tuple[int, int]] = []
         self.progress: list[Progress] = []
-        self._scheduler, self._outcomes, self._sources = scheduler, outcomes, sources
+        self._scheduler = scheduler
+        self._outcomes = outcomes
+        self._sources = sources
 
     def receive(self, runner: Runner, message: RunnerMessage, now: float) -> None:
         """Handle one message. The `number` and `numbers` in a message identify tasks."""

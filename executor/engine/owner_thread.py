@@ -94,7 +94,8 @@ class OwnerThread:
         self.is_up = threading.Event()
         self.thread = threading.Thread(target=self._run, name="executor", daemon=True)
         self.on_tick: Callable[[float], None] | None = None
-        self._intake, self._callbacks = intake, callbacks
+        self._intake = intake
+        self._callbacks = callbacks
         self._table = HandlerTable(handlers)
         declarations = self._table.handlers_and_checks  # a live mapping of everything that runners can call, by name
         self.labels = Labels(declarations)

@@ -103,7 +103,8 @@ class Context:
         self.is_last_attempt = is_last_attempt
         self._is_stopping = is_stopping
         self._trace = trace
-        self._report, self._report_cost = report, report_cost
+        self._report = report
+        self._report_cost = report_cost
         self._is_cancelled = is_cancelled
         self._io_s = 0.0
 

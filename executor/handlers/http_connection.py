@@ -43,7 +43,9 @@ class Connections:
     """A connection pool for one host and port, used from one event loop. Without `tls`, it is unencrypted."""
 
     def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, *, body_bytes_max: int) -> None:
-        self._host, self._port, self._tls = host, port, tls
+        self._host = host
+        self._port = port
+        self._tls = tls
         self._body_bytes_max = body_bytes_max
         # Idle connections. The pool grows to the peak number of concurrent requests.
         self._idle: list[_Connection] = []

@@ -84,7 +84,8 @@ class WorkerSession:
     """
 
     def __init__(self, name: str, slots: int) -> None:
-        self._name, self._slots = name, slots
+        self._name = name
+        self._slots = slots
         self._results = UnacknowledgedResults()
         self._last_seq = 0
         self._number_by_seq: dict[int, int] = {}

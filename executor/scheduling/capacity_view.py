@@ -53,7 +53,9 @@ class CapacityView:
         self._replacements = replacements
         self.expected: Mapping[HandlerKind, int] = {}
         self.revision = 0
-        self._labels, self._handlers, self._backlog = labels, handlers, backlog
+        self._labels = labels
+        self._handlers = handlers
+        self._backlog = backlog
         self._idle_states: dict[Pool, PoolState] = {}  # of the pools without running tasks, at the last snapshot
         self._surplus_since_s: dict[HandlerQueue, float] = {}  # since when each queue has exceeded its room
 

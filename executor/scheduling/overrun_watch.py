@@ -45,7 +45,10 @@ class OverrunWatch:
     def __init__(
         self, labels: Labels, handlers: Mapping[str, Handler], log: DecisionLog, out: list[Instruction]
     ) -> None:
-        self._labels, self._handlers, self._log, self._out = labels, handlers, log, out
+        self._labels = labels
+        self._handlers = handlers
+        self._log = log
+        self._out = out
 
     def inspect_running(
         self, pool: Pool, runner: RunnerLoad, running: Sequence[tuple[int, float]], now: float

@@ -23,7 +23,10 @@ class ProgramWatch:
     """Maintains `HandlerQueue.programs_max`."""
 
     def __init__(self, backlog: SchedulerBacklog, pressure: Pressure, log: DecisionLog, *, cores: int) -> None:
-        self._backlog, self._pressure, self._log, self._cores = backlog, pressure, log, cores
+        self._backlog = backlog
+        self._pressure = pressure
+        self._log = log
+        self._cores = cores
 
     @staticmethod
     def heartbeat(runner: RunnerLoad, uses: Mapping[int, ProgramsUse]) -> None:

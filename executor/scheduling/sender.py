@@ -39,7 +39,10 @@ class Sender:
     """
 
     def __init__(self, labels: Labels, backlog: SchedulerBacklog, tally: RunTally, out: list[Instruction]) -> None:
-        self._labels, self._backlog, self._tally, self._out = labels, backlog, tally, out
+        self._labels = labels
+        self._backlog = backlog
+        self._tally = tally
+        self._out = out
         self._last_task_number = 0
         self.uses_admission = False
 

@@ -116,7 +116,9 @@ class solar(BaseSchedule):
     """A schedule that follows the sun. It can be defined, but `sync_schedules` refuses it."""
 
     def __init__(self, event: str, lat: float, lon: float, **unused: object) -> None:
-        self.event, self.lat, self.lon = event, lat, lon
+        self.event = event
+        self.lat = lat
+        self.lon = lon
 
     def __repr__(self) -> str:
         return f"<solar: {self.event}>"
@@ -141,10 +143,15 @@ class crontab(BaseSchedule):
         **unused: object,
     ) -> None:
         # django-celery-beat reads the `_orig_` attributes.
-        self._orig_minute, self._orig_hour, self._orig_day_of_week = minute, hour, day_of_week
-        self._orig_day_of_month, self._orig_month_of_year = day_of_month, month_of_year
-        self.minute, self.hour = MINUTE.numbers(minute), HOUR.numbers(hour)
-        self.day_of_week, self.day_of_month = DAY_OF_WEEK.numbers(day_of_week), DAY_OF_MONTH.numbers(day_of_month)
+        self._orig_minute = minute
+        self._orig_hour = hour
+        self._orig_day_of_week = day_of_week
+        self._orig_day_of_month = day_of_month
+        self._orig_month_of_year = month_of_year
+        self.minute = MINUTE.numbers(minute)
+        self.hour = HOUR.numbers(hour)
+        self.day_of_week = DAY_OF_WEEK.numbers(day_of_week)
+        self.day_of_month = DAY_OF_MONTH.numbers(day_of_month)
         self.month_of_year = MONTH_OF_YEAR.numbers(month_of_year)
         # The fields in cron's order, but with Celery's meaning.
         self._fields = (

@@ -65,7 +65,8 @@ class _Encoder:
     """
 
     def __init__(self, *, is_json: bool, is_result: bool = False) -> None:
-        self._is_json, self._is_result = is_json, is_result
+        self._is_json = is_json
+        self._is_result = is_result
         self.has_tags = False
         self.lookalikes: list[dict[object, Any]] = []  # the converted dictionaries that would be read as tags
         self.model: type | None = None  # a dataclass or pydantic model among the values, which is stored as a dict

@@ -119,7 +119,8 @@ class NamedTask:
     is_eager = False
 
     def __init__(self, app: Application, name: str) -> None:
-        self.app, self.name = app, name
+        self.app = app
+        self.name = name
 
     def new_task(self, args: Sequence[Any], kwargs: Mapping[str, Any], options: Mapping[str, Any]) -> NewTask:
         return new_task(self.app, self.name, args, kwargs, options)

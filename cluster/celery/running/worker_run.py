@@ -48,7 +48,8 @@ class WorkerRun:
         # Copied now, because the task may change its arguments in place before it asks to be requeued.
         self._arguments = encode_arguments(args, kwargs) if task.may_repeat else None
         call, metadata = load_call(args, kwargs), CallMetadata.decode(context.metadata)
-        self._is_expired, self._is_starmap = metadata.is_expired, call.is_starmap
+        self._is_expired = metadata.is_expired
+        self._is_starmap = call.is_starmap
         self._input = None if call.input is None else inputs.Input(*call.input)
         if self._input and self._input.is_result and (call.args or call.kwargs):
             self._input = None  # a replaced task has no arguments, unless an operator has given it new ones

@@ -36,7 +36,8 @@ class Signal:
     def __init__(
         self, providing_args: object = None, use_caching: bool = False, name: str = "", *, difference: str = ""
     ) -> None:
-        self.name, self._difference = name, difference
+        self.name = name
+        self._difference = difference
         self.receivers: tuple[_Connected, ...] = ()  # replaced as a whole, so that sending needs no lock
         self._lock = threading.Lock()
 

@@ -38,7 +38,8 @@ class Violation:
     """One violation of an invariant: a message for people, and the keys of the tasks that are involved."""
 
     def __init__(self, message: str, *keys: int) -> None:
-        self.message, self.keys = message, keys
+        self.message = message
+        self.keys = keys
 
 
 def find_lost(history: History) -> Iterable[Violation]:

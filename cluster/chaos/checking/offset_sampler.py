@@ -24,7 +24,8 @@ class OffsetSampler:
 
     def __init__(self, kafka: str, prefix: str) -> None:
         self.samples: list[OffsetSample] = []
-        self._kafka, self._prefix = kafka, prefix
+        self._kafka = kafka
+        self._prefix = prefix
         self._errors: list[BaseException] = []
         self._thread = WatchedThread("chaos-offsets", self._run, self._errors.append)
         self.start = self._thread.start

@@ -88,8 +88,12 @@ class _Disk:
 
     def __init__(self, shared: mmap.mmap) -> None:
         self._shared = shared
-        self._full_since_s, self._free_bytes = 0.0, 0
-        self._pwrite, self._ftruncate, self._unlink, self._fdatasync = os.pwrite, os.ftruncate, os.unlink, os.fdatasync
+        self._full_since_s = 0.0
+        self._free_bytes = 0
+        self._pwrite = os.pwrite
+        self._ftruncate = os.ftruncate
+        self._unlink = os.unlink
+        self._fdatasync = os.fdatasync
 
     def pwrite(self, handle: int, data: bytes | memoryview, offset: int) -> int:
         """Write `data`. Like the kernel, write only the part that fits if the disk is full."""

@@ -44,7 +44,9 @@ class Network:
     def __init__(
         self, peers: Mapping[str, str], kafka: Mapping[str, Sequence[str]], apis: Mapping[str, Sequence[str]] = {}
     ) -> None:
-        self._peers, self._kafka, self._apis = peers, kafka, apis
+        self._peers = peers
+        self._kafka = kafka
+        self._apis = apis
         self._between_nodes = Proxy({address: _bind_address(address) for address in peers.values()})
         self._to_kafka = Proxy(
             {address: _bind_address(address) for brokers in kafka.values() for address in brokers},

@@ -74,7 +74,8 @@ class Proxy:
     def __init__(
         self, nodes: Mapping[str, str], *, seed: int = 0, source: Callable[[bytes], str | None] = source_in_hello
     ) -> None:
-        self._nodes, self._source = dict(nodes), source
+        self._nodes = dict(nodes)
+        self._source = source
         self._rng = random.Random(seed)
         self._rules: dict[Pair, Rule] = {}
         self._changed: dict[Pair, asyncio.Event] = {}  # wakes the tasks that wait for a pair's rule to change

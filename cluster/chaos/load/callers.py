@@ -46,7 +46,9 @@ class Callers:
     def __init__(self, addresses: Sequence[str], seed: int, views: Callable[[], list[NodeView]]) -> None:
         self.calls: list[MadeCall] = []
         self.samples: list[NodeSample] = []
-        self._addresses, self._seed, self._views = addresses, seed, views
+        self._addresses = addresses
+        self._seed = seed
+        self._views = views
         self._in_progress: dict[str, MadeCall] = {}  # by caller
         self._stopping = threading.Event()
         self._threads: list[threading.Thread] = []

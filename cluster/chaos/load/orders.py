@@ -49,7 +49,9 @@ class Orders:
         self.rolled_back: set[int] = set()
         self._file = folder / "orders.sqlite"
         self._url = f"sqlite:///{self._file}"
-        self._addresses, self._effects, self._log = addresses, effects, folder / "relay.log"
+        self._addresses = addresses
+        self._effects = effects
+        self._log = folder / "relay.log"
         self._connect: Callable[[], sqlite3.Connection] = connector(self._url)
         self._client = Client(addresses)
         self._outbox = Outbox(self._client, table=TABLE)

@@ -46,9 +46,12 @@ class Submitter:
         self.cancelled: set[int] = set()  # the keys of the tasks that were cancelled before they started
         self.refused: str = ""  # the error, if a permanent refusal stopped the thread
         self.is_user_task_refused = False  # whether the refused task was for the user's handler, which may be at fault
-        self._client, self._make_task, self._file = Client(addresses, timeout_s=ATTEMPT_TIMEOUT_S), make_task, file
+        self._client = Client(addresses, timeout_s=ATTEMPT_TIMEOUT_S)
+        self._make_task = make_task
+        self._file = file
         # `_stopping` prevents further submits, and `_giving_up` also ends the retries of the current one.
-        self._stopping, self._giving_up = threading.Event(), threading.Event()
+        self._stopping = threading.Event()
+        self._giving_up = threading.Event()
         self._cancels = ThreadPoolExecutor(CANCEL_THREADS, "chaos-cancels")  # cancellations are slower than submits
         self._thread = threading.Thread(target=self._run, name="chaos-submits", daemon=True)
         self.start = self._thread.start

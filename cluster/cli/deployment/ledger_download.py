@@ -58,9 +58,11 @@ class _RemoteDirectory:
     """The `LedgerSource` of the node at an API address. Everything here raises `Unavailable` or `Refused`."""
 
     def __init__(self, channels: Channels, address: str) -> None:
-        self._channels, self._address = channels, address
+        self._channels = channels
+        self._address = address
         files: LedgerFiles = self._ask("LedgerFiles")
-        self.node, self.is_leader = files.node, files.is_leader
+        self.node = files.node
+        self.is_leader = files.is_leader
 
     def __str__(self) -> str:
         return f"the data directory of {self.node}"

@@ -71,7 +71,9 @@ class RollingRestart:
     """
 
     def __init__(self, client: Client, restart: Callable[[NodeView], None], node_s: float) -> None:
-        self._client, self._restart, self._node_s = client, restart, node_s
+        self._client = client
+        self._restart = restart
+        self._node_s = node_s
         self._initial_sessions = {node.peer: node.session for node in self._await_all_ready(INITIAL_READY_S)}
 
     def next(self) -> NodeView | None:

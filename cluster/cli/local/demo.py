@@ -80,7 +80,9 @@ class LeaderWatch:
     """Measures for how long none of the given nodes is the leader, from `start` until `stop`."""
 
     def __init__(self, addresses: Sequence[str]) -> None:
-        self._addresses, self._without_s, self._stopping = ",".join(addresses), 0.0, threading.Event()
+        self._addresses = ",".join(addresses)
+        self._without_s = 0.0
+        self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="leader-watch", daemon=True)
         self.start = self._thread.start
 

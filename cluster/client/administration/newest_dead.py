@@ -13,7 +13,8 @@ class NewestDead:
 
     def __init__(self, limit: int) -> None:
         self.tasks: list[DeadView] = []
-        self.count, self._limit = 0, limit
+        self.count = 0
+        self._limit = limit
         self._seen: set[int | str] = set()  # an unreadable record has no key, so its `place` identifies it
 
     def add(self, page: DeadPage) -> None:

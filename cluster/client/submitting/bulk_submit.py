@@ -22,7 +22,8 @@ class BulkSubmit:
         self, conversation: Conversation, tasks: Sequence[NewTask], timeout_s: float | None, request_timeout_s: float
     ) -> None:
         self.parts = submit_parts(tasks)
-        self._conversation, self._request_timeout_s = conversation, request_timeout_s
+        self._conversation = conversation
+        self._request_timeout_s = request_timeout_s
         self._deadline = None if timeout_s is None else conversation.clock() + timeout_s
         self._failure: Refused | Unavailable | None = None
         self._has_sent = False

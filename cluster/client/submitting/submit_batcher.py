@@ -48,7 +48,8 @@ class _Caller:
     __slots__ = ("answer", "deadline", "is_sender", "key", "task", "wakeup")
 
     def __init__(self, task: NewTask, timeout_s: float) -> None:
-        self.task, self.key = task, task.key
+        self.task = task
+        self.key = task.key
         self.deadline = time.monotonic() + timeout_s
         self.answer: Submitted | None = None
         self.is_sender = False  # whether this caller is to send the next batch
@@ -60,7 +61,8 @@ class SubmitBatcher:
     """Batches the submits of threads. A `QuorateError` from `send` becomes the answer of every caller in the batch."""
 
     def __init__(self, send: SendBatch, timeout_s: float) -> None:
-        self._send, self._timeout_s = send, timeout_s
+        self._send = send
+        self._timeout_s = timeout_s
         self._lock = threading.Lock()
         self._waiting: list[_Caller] = []
         self._is_sending = False
@@ -137,7 +139,8 @@ class _AsyncCaller:
     __slots__ = ("answer", "key", "task")
 
     def __init__(self, task: NewTask) -> None:
-        self.task, self.key = task, task.key
+        self.task = task
+        self.key = task.key
         self.answer: asyncio.Future[Submitted] = asyncio.get_running_loop().create_future()
 
 
@@ -145,7 +148,8 @@ class AsyncSubmitBatcher:
     """Batches the submits of one event loop. A separate asyncio task sends the batches."""
 
     def __init__(self, send: AsyncSendBatch, timeout_s: float) -> None:
-        self._send, self._timeout_s = send, timeout_s
+        self._send = send
+        self._timeout_s = timeout_s
         self._waiting: list[_AsyncCaller] = []
         self._sender: asyncio.Task[None] | None = None
 

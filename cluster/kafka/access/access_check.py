@@ -58,7 +58,8 @@ class Refusals:
     """
 
     def __init__(self, access: KafkaAccess, report: Callable[[str], None] | None = None) -> None:
-        self._access, self._report = access, report
+        self._access = access
+        self._report = report
         self._report_at = 0.0
         self.last: str | None = None  # the explanation of the latest refusal
         self._all_brokers_down = self._connect_failed = False  # whether such an event has ever arrived

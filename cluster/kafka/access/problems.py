@@ -103,7 +103,8 @@ class KafkaProblems:
     ) -> None:
         self._on_new = on_new
         self.without_secrets = KafkaAccess.of(kafka).without_secrets
-        self._clock, self._lock = clock, threading.Lock()
+        self._clock = clock
+        self._lock = threading.Lock()
         self._failures: dict[_Key, _Failure] = {}
         self._next_log_at: dict[tuple[Action, str], float] = {}
         self._stored_at = self._throttled_until = -math.inf

@@ -27,7 +27,8 @@ class Rotation:
     """Follows the credentials of `kafka`. For one thread. The functions in `on_rotated` must not wait."""
 
     def __init__(self, kafka: KafkaAccess, problems: KafkaProblems) -> None:
-        self._kafka, self._problems = kafka, problems
+        self._kafka = kafka
+        self._problems = problems
         self._tls_digests = _tls_digests(kafka)
         self.on_rotated: list[Callable[[], None]] = []
 

@@ -23,9 +23,11 @@ class SharedConsumer:
     """Lends the consumer that `create` returns to one thread at a time."""
 
     def __init__(self, create: Callable[[], Consumer]) -> None:
-        self._create, self._lock = create, threading.Lock()
+        self._create = create
+        self._lock = threading.Lock()
         self._consumer: Consumer | None = None
-        self._used_s, self._is_outdated = 0.0, False
+        self._used_s = 0.0
+        self._is_outdated = False
         self._failing_since_s = math.inf
 
     @contextmanager

@@ -37,7 +37,9 @@ class TokenSource:
     """The current token of one function. Thread-safe. `failure` says why the last call gave no token, or is ""."""
 
     def __init__(self, name: str, function: Callable[[], Any]) -> None:
-        self._name, self._function, self.failure = name, function, ""
+        self._name = name
+        self._function = function
+        self.failure = ""
         self._token, self._renew_at, self._log_at = ("", 0.0), 0.0, 0.0  # times are Unix seconds
         self._lock = threading.Lock()
         self._call: threading.Thread | None = None

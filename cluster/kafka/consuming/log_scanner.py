@@ -99,11 +99,15 @@ class LogScanner:
         monitor: SharedConsumer | None = None,
         watch: TopicWatch | None = None,
     ) -> None:
-        self._monitor, self._watch = monitor, watch or TopicWatch(kafka)
+        self._monitor = monitor
+        self._watch = watch or TopicWatch(kafka)
         problems = self._watch.problems
-        self._kafka, self._flushes, self._producer = KafkaAccess.of(kafka), flushes, producer
+        self._kafka = KafkaAccess.of(kafka)
+        self._flushes = flushes
+        self._producer = producer
         self._topic = self._group = tasks_topic(prefix)
-        self._topics, self._shortest_delay_topic = [self._topic, *legacy_topics(prefix)], delay_topic(prefix, None)
+        self._topics = [self._topic, *legacy_topics(prefix)]
+        self._shortest_delay_topic = delay_topic(prefix, None)
         self.partition_count = 0
         self._partition_counts: dict[str, int] = {}  # by topic
         self._next_probe_at = self._next_list_at = 0.0  # when to ask for the task topic, and for the others

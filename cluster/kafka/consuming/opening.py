@@ -85,7 +85,9 @@ class Opener:
     """
 
     def __init__(self, kafka: KafkaAccess, group: str, consumer: Consumer) -> None:
-        self._kafka, self._group, self._consumer = kafka, group, consumer
+        self._kafka = kafka
+        self._group = group
+        self._consumer = consumer
         self._ranges = RangeReader(consumer)
 
     def open(

@@ -44,7 +44,8 @@ class OwnedLog:
     """
 
     def __init__(self, partition: PartitionId, grant: Grant, opening: Opening) -> None:
-        self.id, self.grant_epoch = partition, grant.epoch
+        self.id = partition
+        self.grant_epoch = grant.epoch
         self.partition = LogPartition(*partition, next(_assignments))
         self.position = opening.position
         self.unverified_offset: int | None = max(opening.low, opening.position - 1)
@@ -62,7 +63,8 @@ class OwnedLogs:
     """
 
     def __init__(self, inbox: LogInbox) -> None:
-        self._inbox, self._lock = inbox, threading.RLock()
+        self._inbox = inbox
+        self._lock = threading.RLock()
         self.grants: Mapping[int, Grant] = {}
         self.logs: Mapping[PartitionId, OwnedLog] = {}
         self.truncated: frozenset[PartitionId] = frozenset()

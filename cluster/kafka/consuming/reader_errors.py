@@ -45,7 +45,9 @@ class ReaderErrors:
     """The errors of one consumer. `reader` names what it consumes. They go to `problems` as failures of `action`."""
 
     def __init__(self, reader: str, problems: KafkaProblems | None = None, action: Action = Action.READ) -> None:
-        self._reader, self._problems, self._action = reader, problems or KafkaProblems(""), action
+        self._reader = reader
+        self._problems = problems or KafkaProblems("")
+        self._action = action
         self._next_log_at = 0.0
         self._last_error: tuple[float, str] = (0.0, "")  # its time and its explanation
 

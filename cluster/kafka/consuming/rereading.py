@@ -63,7 +63,8 @@ class RangeReader:
     """
 
     def __init__(self, consumer: Consumer) -> None:
-        self.consumer, self.position = consumer, 0
+        self.consumer = consumer
+        self.position = 0
         self._partition: PartitionId | None = None
         self._ahead: deque[Message] = deque()  # fetched, but not returned yet
 
@@ -134,7 +135,10 @@ class Rereader:
     def __init__(
         self, kafka: KafkaAccess, group: str, inbox: LogInbox, failed: Failed, problems: KafkaProblems
     ) -> None:
-        self._kafka, self._group, self._inbox, self._problems = kafka, group, inbox, problems
+        self._kafka = kafka
+        self._group = group
+        self._inbox = inbox
+        self._problems = problems
         self._requests: queue.SimpleQueue[tuple[Reread, float] | None] = queue.SimpleQueue()
         self._reader: RangeReader | None = None
         self._is_read_ahead_stale = self._is_consumer_outdated = self._is_patient = False

@@ -62,8 +62,12 @@ class SavedProgress:
     """
 
     def __init__(self, partition: PartitionId, opening: Opening) -> None:
-        self._partition, self._stamp, self._lock = partition, opening.stamp, threading.Lock()
-        self.leader_epoch, self._offset, self._pointer = opening.leader_epoch, opening.start, opening.pointer
+        self._partition = partition
+        self._stamp = opening.stamp
+        self._lock = threading.Lock()
+        self.leader_epoch = opening.leader_epoch
+        self._offset = opening.start
+        self._pointer = opening.pointer
         self.committed: int | None = None
         self._awaiting_flush: list[tuple[int, Progress]] = []  # with their tickets; at most two
         self._unseen_checkpoints: dict[int, _UnseenCheckpoint] = {}

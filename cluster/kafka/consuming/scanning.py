@@ -56,10 +56,14 @@ class Scan:
 
     def __init__(self, owned: OwnedLogs, inbox: LogInbox, errors: ReaderErrors, changed: Callable[[], None]) -> None:
         """`changed()` wakes the keeper. It is called when there may be a partition to open or an offset to commit."""
-        self._owned, self._inbox, self._errors, self._changed = owned, inbox, errors, changed
+        self._owned = owned
+        self._inbox = inbox
+        self._errors = errors
+        self._changed = changed
         self._assigned: Mapping[PartitionId, OwnedLog] = {}
         self._backoff_s = BACKOFF_S[0]
-        self.wake, self.missing = threading.Event(), threading.Event()
+        self.wake = threading.Event()
+        self.missing = threading.Event()
         self.records = 0
 
     def step(self, consumer: Consumer) -> None:

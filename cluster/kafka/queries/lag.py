@@ -48,7 +48,9 @@ class LagReader:
     def __init__(
         self, kafka: KafkaAccess | str, group: str, topics: Sequence[str], monitor: SharedConsumer | None = None
     ) -> None:
-        self._kafka, self._topics, self._monitor = kafka, topics, monitor
+        self._kafka = kafka
+        self._topics = topics
+        self._monitor = monitor
         self._client = SharedConsumer(partial(offsets_client, kafka, group))
         self._partitions: list[PartitionId] = []
         self._refresh_partitions_at = 0.0
@@ -114,7 +116,8 @@ class TopicEnds:
         self._topics = topics
         # A consumer needs a group name, although this one never joins the group or reads its offsets.
         self._client = SharedConsumer(partial(offsets_client, kafka, reading_group(topics[0])))
-        self.close, self.close_if_idle = self._client.close, self._client.close_if_idle
+        self.close = self._client.close
+        self.close_if_idle = self._client.close_if_idle
         self._partitions: list[PartitionId] = []
         self._refresh_partitions_at = 0.0
 

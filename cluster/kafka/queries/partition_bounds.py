@@ -22,7 +22,9 @@ class BoundsReader:
     """Reads the bounds of those `topics` that exist. It opens a client only if `monitor` gives no prompt answer."""
 
     def __init__(self, kafka: KafkaAccess, topics: Sequence[str], monitor: SharedConsumer) -> None:
-        self._kafka, self._topics, self._monitor = kafka, topics, monitor
+        self._kafka = kafka
+        self._topics = topics
+        self._monitor = monitor
 
     def read(self, timeout_s: float) -> dict[PartitionId, Span]:
         """Return the span of each partition's stored records. Raises `Unavailable`."""

@@ -19,7 +19,8 @@ class CompletedRecords:
     """Remembers past commits. `kept_s` is how long a record is kept after its offset was committed."""
 
     def __init__(self, kept_s: float = KEPT_S) -> None:
-        self._kept_s, self._every_s = kept_s, min(SAMPLE_EVERY_S, kept_s / 2)
+        self._kept_s = kept_s
+        self._every_s = min(SAMPLE_EVERY_S, kept_s / 2)
         # The committed offsets at earlier times, oldest first, and the offsets that `committed` has already returned.
         self._samples: deque[tuple[float, Mapping[PartitionId, int]]] = deque()
         self._deleted: dict[PartitionId, int] = {}

@@ -51,11 +51,13 @@ class Heartbeat:
         self, kafka: KafkaAccess | str, prefix: str, node: str, failed: Failed, problems: KafkaProblems | None = None
     ) -> None:
         self._problems = problems or KafkaProblems(kafka)
-        self._group, self._id = owner_topic(prefix), f"{zlib.crc32(node.encode()):08x}"
+        self._group = owner_topic(prefix)
+        self._id = f"{zlib.crc32(node.encode()):08x}"
         self.client = SharedConsumer(partial(_client, kafka, self._group))
         self._first_seen: dict[str, float] = {}  # when each of the other nodes' entries was first read
         self._thread = WatchedThread("heartbeat", self._run, failed, stop_s=REQUEST_TIMEOUT_S)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
         # The topic whose offset is committed. If ACLs forbid the owner topic, the caller sets this to the task topic.
         self.topic = self._group
         self.offset = 0  # the caller sets this to the end of the owner topic, so that monitoring shows no lag

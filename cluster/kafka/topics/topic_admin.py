@@ -248,11 +248,13 @@ class RecordDeleter:
     """
 
     def __init__(self, kafka: KafkaAccess | str, problems: KafkaProblems | None = None) -> None:
-        self._kafka, self._problems = KafkaAccess.of(kafka), problems or KafkaProblems(kafka)
+        self._kafka = KafkaAccess.of(kafka)
+        self._problems = problems or KafkaProblems(kafka)
         self._admin: AdminClient | None = None
         self._used_at = 0.0
         self._with_leader: set[tuple[str, int]] = set()
-        self._refresh_at, self._metadata_timeout_s = 0.0, METADATA_TIMEOUT_S
+        self._refresh_at = 0.0
+        self._metadata_timeout_s = METADATA_TIMEOUT_S
         self._requests: list[tuple[str, Future[Any]]] = []  # each ends within DELETE_TIMEOUT_S
         self._warn_at = 0.0
 

@@ -32,7 +32,9 @@ class TopicOwner:
     """Inspects a prefix. Methods raise `Unavailable` if Kafka does not answer, and `SettingsError` if it refuses."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
-        self._kafka, self._prefix, self.topic = kafka, prefix, owner_topic(prefix)
+        self._kafka = kafka
+        self._prefix = prefix
+        self.topic = owner_topic(prefix)
 
     def read(self, *, create: bool = True) -> Owner | None:
         """Return the current owner, if there is one. With `create`, a missing owner topic is created."""

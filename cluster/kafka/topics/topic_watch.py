@@ -69,15 +69,19 @@ class TopicWatch:
     def __init__(
         self, kafka: KafkaAccess | str, topics: Sequence[str] = (), failed: Failed = lambda _error: None
     ) -> None:
-        self._kafka, self.topics = KafkaAccess.of(kafka), topics
+        self._kafka = KafkaAccess.of(kafka)
+        self.topics = topics
         self.identities: Mapping[str, TopicIdentity] = {}
         self.on_replaced: list[Callable[[Collection[str]], None]] = []
-        self._lock, self._wake = threading.Lock(), threading.Event()
+        self._lock = threading.Lock()
+        self._wake = threading.Event()
         self.problems = KafkaProblems(kafka, on_new=self._wake.set)  # a failure may be due to a replaced topic
         self._rotation = Rotation(self._kafka, self.problems)
-        self.on_rotated, self.refusal = self._rotation.on_rotated, ""
+        self.on_rotated = self._rotation.on_rotated
+        self.refusal = ""
         self.on_rotated.append(self._drop_client)
-        self._was_refused, self._rotation_at = False, 0.0
+        self._was_refused = False
+        self._rotation_at = 0.0
         self._admin: AdminClient | None = None
         self._refusals = Refusals(self._kafka)
         self._verified_at = -IDLE_S
@@ -88,7 +92,9 @@ class TopicWatch:
         self._requests = itertools.count(1)
         self._newest_request: dict[str, int] = {}  # by topic, so that a late answer cannot undo a newer one
         self._thread = WatchedThread("topic-watch", self._run, failed, self._wake.set, STOP_S)
-        self.start, self.stop, self.look_soon = self._thread.start, self._thread.stop, self._wake.set
+        self.start = self._thread.start
+        self.stop = self._thread.stop
+        self.look_soon = self._wake.set
 
     def require(self, topics: Collection[str]) -> None:
         """Look for these topics until they exist, and report them while they are missing."""
@@ -232,7 +238,8 @@ class TopicFollower:
     """The identities of the topics to which one part's offsets refer. Only one thread may call `take_replaced`."""
 
     def __init__(self, watch: TopicWatch, topics: Collection[str]) -> None:
-        self._watch, self._topics = watch, [topic for topic in topics if topic in watch.topics]
+        self._watch = watch
+        self._topics = [topic for topic in topics if topic in watch.topics]
         self._identities = watch.identities
 
     def knows_topics(self) -> bool:

@@ -34,7 +34,8 @@ class DeliveryReports:
     __slots__ = ("_failures", "_stored", "_with_reports", "send")
 
     def __init__(self, send: Send, with_reports: set[DeliveryReports]) -> None:
-        self.send, self._with_reports = send, with_reports
+        self.send = send
+        self._with_reports = with_reports
         self._stored: list[Answer] = []
         self._failures: dict[int, tuple[KafkaError, list[int]]] = {}  # by error code
 

@@ -98,7 +98,8 @@ class TaskProducer:
             properties["max.in.flight"] = PROMPT_REQUESTS_MAX
         access = KafkaAccess.of(kafka)
         properties["error_cb"] = Refusals(access, log_refusal)
-        self._new_client, self._name = partial(new_producer, access, properties), name
+        self._new_client = partial(new_producer, access, properties)
+        self._name = name
         if batch_bytes is not None:
             self._new_client = partial(new_producer, access, properties, {"batch.size": batch_bytes})
         self._is_on_demand = partition_counts_from is not None
@@ -112,10 +113,13 @@ class TaskProducer:
         self._sends_with_reports: set[DeliveryReports] = set()
         self._is_client_outdated = False
         self._old_clients: list[Producer] = []  # replaced, but still with unanswered records; for the polling thread
-        self._stopping, self._has_work = threading.Event(), threading.Event()
+        self._stopping = threading.Event()
+        self._has_work = threading.Event()
         self._client_and_thread: tuple[Producer, threading.Thread] | None = None
         # The number of threads inside `send`, and when the last one left it.
-        self._senders, self._used_at, self._lock = 0, 0.0, threading.Lock()
+        self._senders = 0
+        self._used_at = 0.0
+        self._lock = threading.Lock()
         self._for_smaller_batches: TaskProducer | None = None
         if smaller := [size for size in SMALLER_BATCH_BYTES if size < (batch_bytes or math.inf)]:
             self._for_smaller_batches = TaskProducer(

@@ -52,7 +52,9 @@ class ReliableStore(Generic[Context]):
         on_answer: Callable[[], None],
         is_wanted: Callable[[Context, int], bool] | None = None,
     ) -> None:
-        self._producer, self._on_answer, self._is_wanted = producer, on_answer, is_wanted
+        self._producer = producer
+        self._on_answer = on_answer
+        self._is_wanted = is_wanted
         self._answered: deque[tuple[_Write[Context], list[Answer]]] = deque()  # filled by any thread
         self._to_retry: list[tuple[float, _Write[Context]]] = []
         self.retries = 0

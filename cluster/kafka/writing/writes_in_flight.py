@@ -29,7 +29,8 @@ class Delivery:
 
     def __init__(self, count: int) -> None:
         self.reasons: list[str | None] = [UNANSWERED] * count
-        self._unanswered, self._changed = count, threading.Condition(threading.Lock())
+        self._unanswered = count
+        self._changed = threading.Condition(threading.Lock())
 
     def answer(self, indexes: Sequence[int], answers: list[Answer]) -> None:
         """Receive the answers for a part of the records, whose positions among all records are `indexes`."""
@@ -80,7 +81,8 @@ class WritesInFlight:
     def __init__(self) -> None:
         self._entries: dict[Hashable, Entry] = {}
         self._abandoned: deque[_Abandoned] = deque()
-        self._abandoned_names, self._lock = 0, threading.Lock()
+        self._abandoned_names = 0
+        self._lock = threading.Lock()
 
     def __contains__(self, name: Hashable) -> bool:
         entry = self._entries.get(name)

@@ -53,7 +53,10 @@ class CancelReporter:
     def __init__(
         self, table: CancelsTable, ledger: KeyService, executor: Executor, life: TaskLife, *, wake: Callable[[], None]
     ) -> None:
-        self._table, self._ledger, self._executor, self._wake = table, ledger, executor, wake
+        self._table = table
+        self._ledger = ledger
+        self._executor = executor
+        self._wake = wake
         self._life = life
         self._cancelled = CancelledTasks(self._has_unrecorded_run)
         self._recent_runs = RecentRuns()

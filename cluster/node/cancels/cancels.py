@@ -39,7 +39,10 @@ class Cancels:
     """Implements the cancel call. Thread-safe. `name` is this node's name."""
 
     def __init__(self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory) -> None:
-        self._name, self._ledger, self._table, self._history = name, ledger, table, history
+        self._name = name
+        self._ledger = ledger
+        self._table = table
+        self._history = history
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Cancel tasks, and return the result for each. Raises `Unavailable`.

@@ -19,7 +19,8 @@ class RecentRuns:
     """The keys of the ended runs, for one to two periods of `REMEMBERED_S` after their tasks were last in flight."""
 
     def __init__(self) -> None:
-        self._newer, self._older = BitMap64(), BitMap64()
+        self._newer = BitMap64()
+        self._older = BitMap64()
         self._forget_at = 0.0
 
     def __contains__(self, key: int) -> bool:

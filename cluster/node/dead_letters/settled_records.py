@@ -41,10 +41,14 @@ class SettledRecords:
         kept_s: float = RETENTION_S,
         watch: TopicWatch | None = None,
     ) -> None:
-        self._kafka, self._topic = kafka, topic
+        self._kafka = kafka
+        self._topic = topic
         watch = watch or TopicWatch(kafka)
-        self._deleter, self._follower = RecordDeleter(kafka, watch.problems), TopicFollower(watch, [topic])
-        self._outcome_of, self._is_settled, self._kept_s = outcome_of, is_settled, kept_s
+        self._deleter = RecordDeleter(kafka, watch.problems)
+        self._follower = TopicFollower(watch, [topic])
+        self._outcome_of = outcome_of
+        self._is_settled = is_settled
+        self._kept_s = kept_s
         self._sweep_at = 0.0
 
     def sweep(self) -> None:

@@ -140,7 +140,9 @@ class DelayFlow:
         is_replaced: Callable[[RecordId], bool] = lambda _record: False,
         heap: DueHeap[_Waiting] | None = None,
     ) -> None:
-        self._routes, self._executed, self._is_replaced = routes, executed, is_replaced
+        self._routes = routes
+        self._executed = executed
+        self._is_replaced = is_replaced
         self._heap: DueHeap[_Waiting] = DueHeap() if heap is None else heap
         self._partitions: dict[TierPartition, _Partition] = {}
         self.moving = 0  # the number of records that were sent and are not acknowledged yet

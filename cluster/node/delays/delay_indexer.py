@@ -11,8 +11,10 @@ PAUSE_S = 0.05  # lets waiting lookups have their turn
 
 class DelayIndexer:
     def __init__(self, lookup: DelayLookup, failed: Failed) -> None:
-        self._lookup, self._thread = lookup, OnDemandThread("delay-index", self._run, failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self._lookup = lookup
+        self._thread = OnDemandThread("delay-index", self._run, failed)
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def start_if_needed(self, delayed: int) -> None:
         """Call this about once a second, with the number of delayed tasks."""

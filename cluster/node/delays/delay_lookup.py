@@ -86,9 +86,12 @@ class DelayLookup:
         is_replaced: Callable[[RecordId], bool] = lambda _record: False,
         watch: TopicWatch | None = None,
     ) -> None:
-        self._kafka, self._topics, self._group = kafka, list(delay_topics(prefix)), delay_group(prefix)
+        self._kafka = kafka
+        self._topics = list(delay_topics(prefix))
+        self._group = delay_group(prefix)
         watch = watch or TopicWatch(kafka)
-        self._is_replaced, self._follower = is_replaced, TopicFollower(watch, self._topics)
+        self._is_replaced = is_replaced
+        self._follower = TopicFollower(watch, self._topics)
         self._is_rotated = threading.Event()  # the clients must be replaced, to use new credentials
         watch.on_rotated.append(self._is_rotated.set)
         self._read_lock = threading.Lock()

@@ -45,7 +45,9 @@ class DelayedTasks:
     def __init__(
         self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService, is_replaced: Callable[[RecordId], bool]
     ) -> None:
-        self._kafka, self._ledger, self._is_replaced = kafka, ledger, is_replaced
+        self._kafka = kafka
+        self._ledger = ledger
+        self._is_replaced = is_replaced
         self._prefix = prefix
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:

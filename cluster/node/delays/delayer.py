@@ -125,13 +125,17 @@ class Delayer:
         is_replaced: Callable[[RecordId], bool] = lambda record: False,
     ) -> None:
         kafka, prefix = context.settings.kafka_access, context.settings.prefix
-        self._ledger, self._lane_for = context.ledger, context.labels.lane_for
-        self._sink, self._flushes, self._wall_s = sink, flushes, wall_s
+        self._ledger = context.ledger
+        self._lane_for = context.labels.lane_for
+        self._sink = sink
+        self._flushes = flushes
+        self._wall_s = wall_s
         self._watch = watch = watch or TopicWatch(kafka)
         self._is_rotated = threading.Event()  # the consumer must be replaced, to use new credentials
         watch.on_rotated.append(self._is_rotated.set)
         self._new_consumer = partial(TierConsumer, kafka, prefix, context.settings.name, watch)
-        self._consumer, self._deleter = self._new_consumer(), RecordDeleter(kafka, watch.problems)
+        self._consumer = self._new_consumer()
+        self._deleter = RecordDeleter(kafka, watch.problems)
         self._tier_delays = delay_topics(prefix)
         routes = Destinations(
             tasks=tasks_topic(prefix),
@@ -167,7 +171,8 @@ class Delayer:
         self._completed = CompletedRecords()
         self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
         self._thread = WatchedThread("delay", self._run, context.failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     @property
     def counters(self) -> dict[str, int]:

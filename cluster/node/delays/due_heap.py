@@ -24,7 +24,8 @@ class DueHeap(Generic[T]):
 
     def __init__(self, *, tasks_max: int = TASKS_MAX, bytes_max: int = BYTES_MAX) -> None:
         assert 0 < tasks_max <= _SLOTS, "a slot must fit its bits"
-        self._tasks_max, self._bytes_max = tasks_max, bytes_max
+        self._tasks_max = tasks_max
+        self._bytes_max = bytes_max
         self._heap: list[int] = []
         self._entries: list[tuple[T, int] | None] = []  # by slot: the entry and its size, or None if it is free
         self._free: list[int] = []  # slots to reuse

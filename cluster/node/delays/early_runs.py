@@ -41,7 +41,9 @@ class EarlyRuns:
 
     def __init__(self, prefix: str, ledger: KeyService, delays: DelayLookup, producer: TaskProducer) -> None:
         self._topic = delay_topic(prefix, wait_s=None)  # the topic for tasks that are almost due
-        self._ledger, self._delays, self._producer = ledger, delays, producer
+        self._ledger = ledger
+        self._delays = delays
+        self._producer = producer
 
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         """Make the tasks due now, and return a result for each key. An empty error means success."""

@@ -33,13 +33,19 @@ class PurgedDelays:
     """Does the next part of the work when `start_if_needed` is called. It uses a thread, because it reads from Kafka."""
 
     def __init__(self, context: NodeContext, delays: DelayLookup, delayed: DelayedTasks, history: TaskHistory) -> None:
-        self._ledger, self._orders, self._limits = context.ledger, context.orders, context.limits
-        self._labels, self._delays, self._history = context.labels, delays, history
-        self._delayed, self._cursor = delayed, OrderCursor(context.orders)
+        self._ledger = context.ledger
+        self._orders = context.orders
+        self._limits = context.limits
+        self._labels = context.labels
+        self._delays = delays
+        self._history = history
+        self._delayed = delayed
+        self._cursor = OrderCursor(context.orders)
         self._scanned_for: object = None  # the purges at the last pass over the tiers
         self._rules, self._spared = context.limits.rules(), BitMap64()  # the keys that these rules do not purge
         self._thread = OnDemandThread("purged-delays", self._cancel_next, context.failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def start_if_needed(self) -> None:
         """Call this about once a second."""

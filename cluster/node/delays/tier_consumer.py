@@ -72,11 +72,13 @@ class TierConsumer:
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, name: str, watch: TopicWatch | None = None) -> None:
         watch = watch or TopicWatch(kafka)
-        self._problems, self._name = watch.problems, f"{delay_group(prefix)}.*"
+        self._problems = watch.problems
+        self._name = f"{delay_group(prefix)}.*"
         self.follower = TopicFollower(watch, delay_topics(prefix))
         overrides = {"client.id": name, "on_commit": self._on_commit, "throttle_cb": self._problems.throttled}
         self._consumer = assigned_consumer(kafka, delay_group(prefix), PROPERTIES | overrides)
-        self._kafka, self._topics = kafka, list(delay_topics(prefix))
+        self._kafka = kafka
+        self._topics = list(delay_topics(prefix))
         # Uses the first record of each newly assigned partition to check whether the log was truncated since the
         # offset was committed, and rewinds the partition if so.
         self._resume_check = ResumeCheck(self._consumer)
@@ -93,7 +95,8 @@ class TierConsumer:
         self._warn_at = 0.0  # log a failed commit
         self._renew_at = time.monotonic() + RENEW_EVERY_S  # commit all offsets again
         self._open_at = 0.0  # call `_open`
-        self.close, self.retire = self._consumer.close, partial(retire, self._consumer, kafka)
+        self.close = self._consumer.close
+        self.retire = partial(retire, self._consumer, kafka)
 
     def refresh_counts(self) -> bool:
         """Refresh `counts` if that is due, and return whether they changed."""

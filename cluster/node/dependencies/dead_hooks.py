@@ -90,10 +90,12 @@ class HookKeys:
     """Obtains each hook's key, and repeats the ledger's calls until they succeed. `wake` is called on any thread."""
 
     def __init__(self, ledger: Keys, wake: Callable[[], None]) -> None:
-        self._ledger, self._wake = ledger, wake
+        self._ledger = ledger
+        self._wake = wake
         self._without_key: list[Hook] = []
         self._answers: deque[tuple[Sequence[Hook], Future[Any]]] = deque()
-        self._calls, self._next_call_s = 0, 0.0
+        self._calls = 0
+        self._next_call_s = 0.0
 
     def add(self, hook: Hook) -> None:
         self._without_key.append(hook)

@@ -65,7 +65,8 @@ class LossSearch:
     """
 
     def __init__(self, ledger: Outcomes, evidence: Evidence) -> None:
-        self._ledger, self._evidence = ledger, evidence
+        self._ledger = ledger
+        self._evidence = evidence
         self.lost: Mapping[int, str] = {}
         self._found_at: dict[int, float] = {}
         self._losses: Sequence[Loss] = ()

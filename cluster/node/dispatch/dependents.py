@@ -64,7 +64,11 @@ class Dependents:
         self, index: Index, delivery: Delivery, sweep: Sweep, ledger: Ledger, node: NodeState, instruct: AddInstruction
     ) -> None:
         self._instruct = instruct
-        self._index, self._delivery, self._sweep, self._ledger, self._node = index, delivery, sweep, ledger, node
+        self._index = index
+        self._delivery = delivery
+        self._sweep = sweep
+        self._ledger = ledger
+        self._node = node
         self._watched = KeySet()
         self._by_unfinished: dict[int, list[_Entry]] = {}
         self._by_dead: dict[tuple[int, ...], list[_Entry]] = {}  # those that wait for the retries of these keys

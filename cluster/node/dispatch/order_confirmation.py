@@ -26,10 +26,12 @@ class OrderConfirmation:
     """The stored tasks that this node has seen, and whose keys may need a confirmation."""
 
     def __init__(self, ledger: Ledger, table: OrderTable) -> None:
-        self._ledger, self._table = ledger, table
+        self._ledger = ledger
+        self._table = table
         # Scanned keys are remembered for as long as the table keeps an unconfirmed key, because this replica may
         # receive the append after the record. The two sets cover the current period of that length and the previous.
-        self._scanned, self._scanned_before = BitMap64(), BitMap64()
+        self._scanned = BitMap64()
+        self._scanned_before = BitMap64()
         self._noticed_s: dict[Pair, float] = {}  # when each stored task was first found to be unconfirmed
         self._period_ends_s = self._next_review_s = 0.0
 

@@ -56,7 +56,8 @@ class ParkedRecords:
     """
 
     def __init__(self, ledger: Ledger, node: NodeState) -> None:
-        self._ledger, self._node = ledger, node
+        self._ledger = ledger
+        self._node = node
         self._polled: dict[int, list[Entry]] = {}
         self._in_doubt: dict[int, list[Entry]] = {}
         self._doubts_ended = 0  # the ledger's count of ended doubts at the last poll

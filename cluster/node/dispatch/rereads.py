@@ -60,7 +60,8 @@ class Rereads:
     """Creates read requests, and remembers the purpose of each one until it is answered."""
 
     def __init__(self, index: Index, sweep: Sweep) -> None:
-        self._index, self._sweep = index, sweep
+        self._index = index
+        self._sweep = sweep
         self._open: dict[int, Purpose] = {}  # by request number
         self._numbers = count(1)
         self._resume_s = 0.0  # after a failed read, `plan` requests nothing until this time

@@ -19,7 +19,8 @@ class Review:
     def __init__(self, start: Callable[[], Iterator[int]]) -> None:
         self._start = start
         self._steps: Iterator[int] | None = None
-        self._visits, self._next_s = 0, 0.0
+        self._visits = 0
+        self._next_s = 0.0
 
     @property
     def is_under_way(self) -> bool:

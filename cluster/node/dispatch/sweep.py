@@ -96,7 +96,11 @@ class Sweep:
         counters: Counter[str],
     ) -> None:
         self._parked = parked
-        self._index, self._ordering, self._ledger, self._node, self._is_busy = index, ordering, ledger, node, is_busy
+        self._index = index
+        self._ordering = ordering
+        self._ledger = ledger
+        self._node = node
+        self._is_busy = is_busy
         # The passes in progress by assignment.
         self._passes: dict[int, _Pass] = {}
         self._rules = OperatorRules()

@@ -52,7 +52,11 @@ class Upkeep:
     def __init__(
         self, index: Index, parked: ParkedRecords, ordering: Ordering, lender: Lender, ledger: Ledger, node: NodeState
     ) -> None:
-        self._index, self._parked, self._lender, self._ledger, self._node = index, parked, lender, ledger, node
+        self._index = index
+        self._parked = parked
+        self._lender = lender
+        self._ledger = ledger
+        self._node = node
         self._ordering = ordering
         self._leaving: set[int] = set()
         self._next_commit_s = 0.0

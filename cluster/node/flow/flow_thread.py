@@ -128,7 +128,9 @@ class FlowThread:
         inbox: FlowInbox,
         history: HistoryBuffer,
     ) -> None:
-        self._context, self._scanner, self._inbox = context, scanner, inbox
+        self._context = context
+        self._scanner = scanner
+        self._inbox = inbox
         self._tasks = tasks = TasksInFlight(context, producer, inbox, history)
         cache_bytes = context.settings.cache_mb << 20
         first_loan = secrets.randbits(60)  # requests to borrow tasks are numbered from here, uniquely per process

@@ -77,10 +77,15 @@ class LiveNodeState:
     """
 
     def __init__(self, context: NodeContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
-        self._context, self._handlers, self._terms = context, context.executor.handlers, terms
-        self.in_flight, self.orders, self.permits = life, context.orders, permits
+        self._context = context
+        self._handlers = context.executor.handlers
+        self._terms = terms
+        self.in_flight = life
+        self.orders = context.orders
+        self.permits = permits
         self.in_flight_bytes: Mapping[str, int] = life.in_flight_bytes
-        self.address, self.name = context.settings.listen, context.settings.name
+        self.address = context.settings.listen
+        self.name = context.settings.name
         self.is_drained = self.is_connected = False
         self.predecessors: dict[int, int] = {}
         self.checked_at: dict[int, float] = {}

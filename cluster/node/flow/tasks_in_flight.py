@@ -65,7 +65,8 @@ class TasksInFlight:
         self, context: NodeContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
     ) -> None:
         settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
-        self._executor, self._ledger = executor, ledger
+        self._executor = executor
+        self._ledger = ledger
         permits = TaskPermits(Account(context.permits))
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
         self.life = TaskLife(permits)

@@ -32,7 +32,8 @@ class AbsentHandlers:
     """
 
     def __init__(self, data_dir: Path, loaded: Mapping[str, Handler]) -> None:
-        self._path, self._loaded = data_dir / FILE_NAME, loaded
+        self._path = data_dir / FILE_NAME
+        self._loaded = loaded
         self.day_by_handler: Mapping[str, int] = {}
         try:
             self.day_by_handler = {name: int(day) for name, day in json.loads(self._path.read_bytes()).items()}

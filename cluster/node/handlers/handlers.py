@@ -51,7 +51,9 @@ class NodeHandlers:
     """
 
     def __init__(self, settings: NodeSettings, executor: Executor, *, failed: Failed) -> None:
-        self._name, self._settings, self._executor = settings.name, settings, executor
+        self._name = settings.name
+        self._settings = settings
+        self._executor = executor
         self._guarantee = Guarantee(settings.guarantee)
         self._lock = threading.Lock()
         self._disabled_names: frozenset[str] = frozenset()  # may include sources that this node does not have

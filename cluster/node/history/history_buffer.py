@@ -40,7 +40,9 @@ class RunSampler:
 
     def __init__(self) -> None:
         self.left_out = 0
-        self._tokens, self._refilled_ms, self._is_open = float(BURST), 0, True
+        self._tokens = float(BURST)
+        self._refilled_ms = 0
+        self._is_open = True
 
     def choose(self, keys: Sequence[int], run_s: Mapping[int, float], now_ms: int) -> Sequence[int]:
         """Return those of the task IDs in `keys` whose runs should be recorded.
@@ -67,7 +69,8 @@ class HistoryBuffer:
     """The buffer of finished runs. If `is_enabled` is false, it records nothing. `now_ms` is the wall clock."""
 
     def __init__(self, *, is_enabled: bool = True, now_ms: Callable[[], int] = wall_clock_ms) -> None:
-        self._is_enabled, self._now_ms = is_enabled, now_ms
+        self._is_enabled = is_enabled
+        self._now_ms = now_ms
         self._buffer: deque[EndedRun] = deque(maxlen=BUFFER_MAX)  # each deque operation is atomic
         self._reported_left_out = 0
         self._sampler = RunSampler()

@@ -120,7 +120,8 @@ class LedgerCalls:
     """
 
     def __init__(self, ledger: Ledger, on_answer: Callable[[], None]) -> None:
-        self._ledger, self._on_answer = ledger, on_answer
+        self._ledger = ledger
+        self._on_answer = on_answer
         self._unsent: dict[CallType, list[Any]] = {}
         self._in_flight: dict[CallType, int] = {}  # the number of unanswered calls
         self._due: dict[CallType, float] = {}  # the earliest time of the next call of each type

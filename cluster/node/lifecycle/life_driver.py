@@ -111,9 +111,14 @@ class LifeDriver:
         wake: Callable[[], None],
         lane_of: Callable[[QueueId], str] = attrgetter("lane"),
     ) -> None:
-        self._hook_keys, self._lane_of = HookKeys(ledger, wake), lane_of
-        self._prefix, self._ledger, self._executor = retrying.prefix, ledger, executor
-        self._retry_planner, self.store, self._history_buffer = retrying, store, history_buffer
+        self._hook_keys = HookKeys(ledger, wake)
+        self._lane_of = lane_of
+        self._prefix = retrying.prefix
+        self._ledger = ledger
+        self._executor = executor
+        self._retry_planner = retrying
+        self.store = store
+        self._history_buffer = history_buffer
         self._ledger_calls = LedgerCalls(ledger, wake)
         self.failures = FailureLog()
         self._unstored = FailureBatches()

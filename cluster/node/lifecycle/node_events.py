@@ -22,7 +22,8 @@ class NodeEvents:
     """Applies these events to the tasks in `store`. `steps` changes a task's state and queues the resulting I/O."""
 
     def __init__(self, store: TaskStore, steps: Steps) -> None:
-        self._store, self._steps = store, steps
+        self._store = store
+        self._steps = steps
 
     def revoked(self, assignment_id: tuple[Source, int]) -> None:
         """Start no more tasks from an assignment that has ended, and claim those that are running without a claim.

@@ -86,7 +86,9 @@ class RecordClassifier:
     """
 
     def __init__(self, terms: HandlerTerms, ledger: LedgerReads, rules: Callable[[], OperatorRules]) -> None:
-        self._terms, self._ledger, self._rules = terms, ledger, rules
+        self._terms = terms
+        self._ledger = ledger
+        self._rules = rules
 
     def events_of(self, batches: Iterable[tuple[RawRecords, Mapping[int, Claim]]]) -> list[Arrival]:
         """Return the `events` of several batches. Similar neighbors, such as those of small tenants, share an event."""

@@ -37,7 +37,8 @@ class RunRules:
     """
 
     def __init__(self, store: TaskStore, steps: Steps) -> None:
-        self._store, self._steps = store, steps
+        self._store = store
+        self._steps = steps
 
     def begin(self, task: LiveTask) -> None:
         """Run, check or abandon a task whose claim has just been granted."""

@@ -31,7 +31,8 @@ class HandlerTerms:
     """
 
     def __init__(self, handlers: Mapping[str, Handler], default: Guarantee = Guarantee.AT_LEAST_ONCE) -> None:
-        self._handlers, self._default = handlers, default
+        self._handlers = handlers
+        self._default = default
         # (handler name, requested guarantee) -> (the declaration that the terms were computed from, the terms)
         self._cache: dict[tuple[str, str | None], tuple[Handler | None, Terms]] = {}
 

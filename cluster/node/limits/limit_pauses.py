@@ -70,7 +70,9 @@ class LimitPauses:
     opcodes = (OPCODE,)
 
     def __init__(self, on_resume: Callable[[], None] = lambda: None) -> None:
-        self.is_unused, self.newest_ms, self.on_resume = True, 0, on_resume
+        self.is_unused = True
+        self.newest_ms = 0
+        self.on_resume = on_resume
         self._pauses: dict[str, LimitPause] = {}  # by `_key`; replaced as a whole
 
     def __len__(self) -> int:

@@ -53,11 +53,14 @@ class SharedTotals:
     def __init__(
         self, limits: LimitsInForce, ledger: KeyService, executor: Executor, flow: WaitingCounts, *, failed: Failed
     ) -> None:
-        self._limits, self._executor, self._shares = limits, executor, HeldShares(ledger)
+        self._limits = limits
+        self._executor = executor
+        self._shares = HeldShares(ledger)
         self._flow = flow
         self._local_limits: Mapping[str, int] = {}  # by subject, as last passed to the executor
         self._thread = OnDemandThread("totals", self._run, failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def start_if_needed(self) -> None:
         """Start the thread if the cluster has any totals. Call this when the limits have changed."""

@@ -108,7 +108,8 @@ class BacklogCounter:
     """
 
     def __init__(self, lane_for: Callable[[str, str], str], is_known: Callable[[str], bool]) -> None:
-        self._lane_for, self._is_known = lane_for, is_known
+        self._lane_for = lane_for
+        self._is_known = is_known
         self._last_complete_counts: dict[tuple[str, str], QueueCount] = {}
         self._counted_ms = 0  # when `_last_complete_counts` was stored
 

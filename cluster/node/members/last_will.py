@@ -20,7 +20,10 @@ class LastWill:
     """Keeps the fork server's command up to date. `files` are the TLS files, if the other nodes' API uses TLS."""
 
     def __init__(self, node: str, ledger: KeyService, executor: Executor, files: TlsFiles | None) -> None:
-        self._node, self._ledger, self._executor, self._files = node, ledger, executor, files
+        self._node = node
+        self._ledger = ledger
+        self._executor = executor
+        self._files = files
         self._sent: tuple[str, ...] = ()
 
     def renew(self) -> None:

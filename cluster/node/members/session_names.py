@@ -12,7 +12,8 @@ class SessionNames:
     """Caches its lookups, so use one instance per request. `own_name` is this node's name."""
 
     def __init__(self, ledger: KeyService, own_name: str) -> None:
-        self._ledger, self._own_name = ledger, own_name
+        self._ledger = ledger
+        self._own_name = own_name
 
     def __call__(self, session: int) -> tuple[str, bool]:
         """Return the session's node and whether it is open, or `("", False)` if the ledger has forgotten it."""

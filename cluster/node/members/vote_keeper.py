@@ -20,7 +20,9 @@ class VoteKeeper:
     """Replaces a voter that has been absent for `after_s` seconds. 0 disables this."""
 
     def __init__(self, ledger: KeyService, after_s: float) -> None:
-        self._ledger, self._after_s, self._votes = ledger, after_s, VoterReplacement(after_s)
+        self._ledger = ledger
+        self._after_s = after_s
+        self._votes = VoterReplacement(after_s)
 
     def update(self) -> None:
         """Make the next membership change, if one is due. Call this about once a second."""

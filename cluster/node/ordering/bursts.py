@@ -147,7 +147,8 @@ class BurstTable:
         # replace the arguments of a newer one. There are two generations, so that old entries are freed in one step.
         self._covered: PackedMap[int] = PackedMap()
         self._covered_before: PackedMap[int] = PackedMap()
-        self.is_unused, self._needs_0_5 = True, False
+        self.is_unused = True
+        self._needs_0_5 = False
 
     def __len__(self) -> int:
         return len(self._bursts)

@@ -19,8 +19,10 @@ class OrderKeeper:
     """Drives `OrderUpkeep` and `BurstUpkeep`, which start afresh in each Raft term."""
 
     def __init__(self, ledger: KeyService, table: OrderTable) -> None:
-        self._ledger, self._table = ledger, table
-        self._term, self._upkeep = 0, OrderUpkeep(table, ledger.executed)
+        self._ledger = ledger
+        self._table = table
+        self._term = 0
+        self._upkeep = OrderUpkeep(table, ledger.executed)
         self._burst_upkeep = BurstUpkeep(table.bursts, ledger.executed)
 
     def propose(self) -> None:

@@ -55,7 +55,8 @@ class OrderUpkeep:
     """
 
     def __init__(self, table: OrderTable, are_executed: AreExecuted) -> None:
-        self._table, self._are_executed = table, are_executed
+        self._table = table
+        self._are_executed = are_executed
         self._changes: deque[tuple[float, int]] = deque()  # the table's number of changes at recent polls
         self._cursor = OrderCursor(table)
 
@@ -80,7 +81,8 @@ class BurstUpkeep:
     """Finds the commands that free finished and abandoned bursts, and old submit keys."""
 
     def __init__(self, table: BurstTable, are_executed: AreExecuted) -> None:
-        self._table, self._are_executed = table, are_executed
+        self._table = table
+        self._are_executed = are_executed
         self._unseen: Iterator[tuple[int, Burst]] = iter(())
         self._part_size = 0
         self._aged_s: float | None = None

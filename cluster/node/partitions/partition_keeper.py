@@ -84,8 +84,13 @@ class PartitionKeeper:
         is_new_cluster: bool,
     ) -> None:
         node, ledger, failed = context.settings.listen, context.ledger, context.failed
-        self._node, self._ledger, self._table, self._version = node, ledger, table, version
-        self._scanner, self._readers, self._is_new_cluster = scanner, (scanner, *others), is_new_cluster
+        self._node = node
+        self._ledger = ledger
+        self._table = table
+        self._version = version
+        self._scanner = scanner
+        self._readers = (scanner, *others)
+        self._is_new_cluster = is_new_cluster
         self._node_grants = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
@@ -246,7 +251,10 @@ class OwnerWatch(OnDemandThread):
 
     def __init__(self, node: str, ledger: KeyService, table: PartitionsTable, failed: Failed) -> None:
         super().__init__("owner-watch", self._watch, failed)
-        self._node, self._ledger, self._table, self._absences = node, ledger, table, Absences()
+        self._node = node
+        self._ledger = ledger
+        self._table = table
+        self._absences = Absences()
 
     def start_if_needed(self) -> None:
         if self._missing():

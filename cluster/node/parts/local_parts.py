@@ -36,15 +36,22 @@ class LocalParts:
     def __init__(
         self, settings: NodeSettings, why_not_ready: Callable[[], str], failed: Failed, *, outwaits_lease: bool
     ) -> None:
-        self.settings, self.why_not_ready, self.failed = settings, why_not_ready, failed
+        self.settings = settings
+        self.why_not_ready = why_not_ready
+        self.failed = failed
         self.is_closing = threading.Event()  # set when the node is stopping, and its tasks have ended
         self.limits = LimitsInForce(settings.max_backlog_s)
         self.labels = ClusterLabels(settings.listen, failed=failed)
         self.schedules_changed = threading.Event()
         self.schedules = SchedulesTable(self.schedules_changed.set)
-        self.cancels, self.orders, self.aliases = CancelsTable(), OrderTable(), AliasTable()
-        self.version, self.partitions, self.permits = VersionTable(), PartitionsTable(), PermitsTable()
-        self.inbox, self.reports = FlowInbox(), TaskReports()
+        self.cancels = CancelsTable()
+        self.orders = OrderTable()
+        self.aliases = AliasTable()
+        self.version = VersionTable()
+        self.partitions = PartitionsTable()
+        self.permits = PermitsTable()
+        self.inbox = FlowInbox()
+        self.reports = TaskReports()
         self.ledger = KeyService(
             settings.listen,
             settings.peers,

@@ -74,7 +74,9 @@ class Account:
     """
 
     def __init__(self, table: PermitsTable) -> None:
-        self.table, self.clock, self.session = table, table.clock, 0
+        self.table = table
+        self.clock = table.clock
+        self.session = 0
         self.wall_ms = 0
         self.changed: set[str] = set()
         self._reused: list[Take] = []

@@ -69,8 +69,10 @@ class PermitsTable:
     opcodes = (OPCODE,)
 
     def __init__(self) -> None:
-        self.is_unused, self._has_refunds = True, False
-        self.newest_ms, self.clock = 0, RateClock()
+        self.is_unused = True
+        self._has_refunds = False
+        self.newest_ms = 0
+        self.clock = RateClock()
         self.pauses = LimitPauses(on_resume=self._wake_all)
         self.changes: deque[str] = deque()
         self.on_change: Callable[[], None] = lambda: None

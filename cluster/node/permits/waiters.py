@@ -85,7 +85,8 @@ class Waiters:
     """
 
     def __init__(self, account: Account, on_end: Callable[[Waiter], None]) -> None:
-        self._account, self._on_end = account, on_end
+        self._account = account
+        self._on_end = on_end
         self.blocking: dict[str, Waiter] = {}
         self._ready: dict[str, dict[Waiter, None]] = {}  # by handler, an ordered set
         self._waiters: dict[tuple[str, str], Waiter] = {}

@@ -39,7 +39,8 @@ class BacklogTracker:
         local, others = context.executor.handlers, context.others.directory
         self._counter = BacklogCounter(context.labels.lane_for, lambda name: name in local or others().has(name))
         # The last reported number of delayed tasks, and when it was seen. It is kept during a change of leader.
-        self.delayed, self._delayed_at_ms = 0, 0
+        self.delayed = 0
+        self._delayed_at_ms = 0
 
     def count(self, statuses: Sequence[NodeNews]) -> None:
         """Count the backlog from the statuses of all nodes, including this one.

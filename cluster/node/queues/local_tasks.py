@@ -55,7 +55,10 @@ class LocalTasks:
     """
 
     def __init__(self, name: str, prefix: str, flow: FlowThread, executor: Executor) -> None:
-        self._name, self._prefix, self._flow, self._executor = name, prefix, flow, executor
+        self._name = name
+        self._prefix = prefix
+        self._flow = flow
+        self._executor = executor
 
     def reply(self, query: Query | Why) -> Reply:
         """Return this node's part of the answer. An empty `query.handler` matches every handler."""

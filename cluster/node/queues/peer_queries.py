@@ -30,7 +30,9 @@ class PeerQueries:
     """Sends and answers queries. Thread-safe. `answer` builds this node's reply."""
 
     def __init__(self, context: NodeContext, answer: Callable[[Query | Why], Reply]) -> None:
-        self._address, self._ledger, self._answer = context.settings.listen, context.ledger, answer
+        self._address = context.settings.listen
+        self._ledger = context.ledger
+        self._answer = answer
         self._queries: queue.SimpleQueue[tuple[str, int, Query | Why]] = queue.SimpleQueue()
         self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open query
         self._thread = OnDemandThread("queue-queries", self._answer_all, context.failed)

@@ -35,7 +35,9 @@ class QueueCounter:
     """Describes the queues from one count of the backlog. `nodes` are the reports from which `backlog` was counted."""
 
     def __init__(self, backlog: ClusterBacklog, nodes: Sequence[NodeNews], now_ms: int) -> None:
-        self._backlog, self._nodes, self._now_ms = backlog, nodes, now_ms
+        self._backlog = backlog
+        self._nodes = nodes
+        self._now_ms = now_ms
         self._held = defaultdict[str, Counter[Reason]](Counter)  # by handler, how many tasks wait for each reason
         # By handler and node, why that node does not start the other tasks. A node that could start them has no reason.
         self._stops: dict[str, dict[int, list[Reason]]] = defaultdict(dict)

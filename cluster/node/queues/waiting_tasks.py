@@ -31,7 +31,9 @@ class WaitingTasks:
     """Reads waiting tasks for listings. Thread-safe, because no state is kept between requests."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService) -> None:
-        self._kafka, self._prefix, self._ledger = kafka, prefix, ledger
+        self._kafka = kafka
+        self._prefix = prefix
+        self._ledger = ledger
 
     def read(
         self, query: Query, parts: Sequence[PartitionOffsets], running: Container[int], timeout_s: float

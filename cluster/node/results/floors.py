@@ -41,8 +41,11 @@ class Floors:
     """
 
     def __init__(self, index: ResultIndex, slack_ms: int) -> None:
-        self._index, self._slack_ms = index, slack_ms
-        self.is_known, self.is_retention_set, self.newest = False, True, (0, 0)
+        self._index = index
+        self._slack_ms = slack_ms
+        self.is_known = False
+        self.is_retention_set = True
+        self.newest = (0, 0)
         self._published_ms = 0  # by this node
         self._unpublished_deleted_floor = 0
         self._has_seen_replacement = False

@@ -42,11 +42,13 @@ class ResultChunks:
     """Thread-safe. One caller reads from Kafka at a time, which bounds the cost. `accepts` filters by value."""
 
     def __init__(self, kafka: KafkaAccess | str, topic: str, accepts: Callable[[bytes], bool] = lambda _: True) -> None:
-        self._topic, self._accepts = topic, accepts
+        self._topic = topic
+        self._accepts = accepts
         self._consumer = SharedConsumer(lambda: span_consumer(kafka, group=reading_group(topic)))
         self._cache: dict[Span, tuple[Chunk, int]] = {}  # each with its size, the newest last
         self._lock = threading.Lock()
-        self.close, self.close_if_idle = self._consumer.close, self._consumer.close_if_idle
+        self.close = self._consumer.close
+        self.close_if_idle = self._consumer.close_if_idle
 
     def newest(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, StoredResult | None]:
         """Return each key's newest record in its spans, or None if it was deleted. Omit the keys not read in time."""

@@ -77,7 +77,8 @@ class ResultIndex:
     """
 
     def __init__(self, ttl_s: float, *, chunk_records: int = CHUNK_RECORDS) -> None:
-        self._ttl_ms, self._chunk_duration_ms = int(ttl_s * 1000), int(slack_s(ttl_s) * 1000) // CHUNKS_PER_SLACK
+        self._ttl_ms = int(ttl_s * 1000)
+        self._chunk_duration_ms = int(slack_s(ttl_s) * 1000) // CHUNKS_PER_SLACK
         self._chunk_records = chunk_records
         # The cache has two generations. When the newer one is half full, it replaces the older one.
         self._newer: dict[int, Entry] = {}

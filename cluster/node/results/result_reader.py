@@ -73,14 +73,20 @@ class ResultReader:
         watch.on_rotated.append(self._is_rotated.set)
         self._follower = TopicFollower(watch, [results, dead])
         self._errors = ReaderErrors(f"{results} or {dead}", watch.problems)
-        self._kafka, self._results_topic, self._dead_topic = kafka, results, dead
-        self._producer, self._ttl_s = producer, ttl_s
-        self._first_unissued_key, self._is_voter = first_unissued_key, is_voter
+        self._kafka = kafka
+        self._results_topic = results
+        self._dead_topic = dead
+        self._producer = producer
+        self._ttl_s = ttl_s
+        self._first_unissued_key = first_unissued_key
+        self._is_voter = is_voter
         self._topic_offsets = TopicEnds(kafka, [results, dead])
         self._lock = threading.Lock()
         self._index_changed = threading.Condition(self._lock)
-        self._index, self._chunks = ResultIndex(ttl_s), ResultChunks(kafka, results)
-        self._dead_index, self._dead_chunks = ResultIndex(DEAD_TTL_S), ResultChunks(kafka, dead, _is_dead_record)
+        self._index = ResultIndex(ttl_s)
+        self._chunks = ResultChunks(kafka, results)
+        self._dead_index = ResultIndex(DEAD_TTL_S)
+        self._dead_chunks = ResultChunks(kafka, dead, _is_dead_record)
         self._settled = SettledDead()
         self._floors = Floors(self._index, int(slack_s(ttl_s) * 1000))
         self._saved = SavedIndex(settings.data_dir, ttl_s, self._index, self._floors)
@@ -91,7 +97,8 @@ class ResultReader:
         self._upkeep_at = 0.0
         self._was_asked = threading.Event()
         self._thread = WatchedThread("results", self._run, failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def find(self, keys: Iterable[int], *, has_read_all: bool = False) -> dict[int, Found]:
         """Look up results in memory. Pass `has_read_all` if that method has just returned True for these keys.

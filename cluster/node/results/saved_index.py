@@ -34,7 +34,10 @@ class SavedIndex:
     """The file for `index` and `floors`. Only the thread that changes them may use it."""
 
     def __init__(self, data_dir: Path, ttl_s: float, index: ResultIndex, floors: Floors) -> None:
-        self._path, self._header, self._index, self._floors = data_dir / FILE_NAME, (VERSION, ttl_s), index, floors
+        self._path = data_dir / FILE_NAME
+        self._header = (VERSION, ttl_s)
+        self._index = index
+        self._floors = floors
         self._last: dict[int, tuple[int, int, int]] = {}  # by partition: an offset, its timestamp and its key
         self._unsaved_bytes = self._file_bytes = 0
 

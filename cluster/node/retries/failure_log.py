@@ -19,7 +19,9 @@ class FailureLog:
     """Logs the first line of each error. One thread records failures, and any thread may copy the counters."""
 
     def __init__(self) -> None:
-        self._second_ends_at, self._logged, self._suppressed = 0.0, 0, 0
+        self._second_ends_at = 0.0
+        self._logged = 0
+        self._suppressed = 0
         self.retried: Counter[str] = Counter()
         self.dead: Counter[str] = Counter()
 

@@ -152,8 +152,10 @@ class RetryPlanner:
     """Applies the handlers' retry policies. `random()` returns a number between 0 and 1, for jitter."""
 
     def __init__(self, prefix: str, *, handlers: Mapping[str, Handler], node: str, random: Callable[[], float]) -> None:
-        self.prefix, self._handlers = prefix, handlers
-        self._node, self._random = cut(node, NODE_BYTES_MAX), random
+        self.prefix = prefix
+        self._handlers = handlers
+        self._node = cut(node, NODE_BYTES_MAX)
+        self._random = random
 
     def decide(self, envelope: Envelope, fault: Fault, error: str) -> RetryDecision:
         """Decide whether a failed task is retried. `error` is the full error text."""

@@ -43,7 +43,9 @@ class FireTimes:
         self, *, cron: str = "", every_ms: int = 0, at_ms: int = 0, zone: str = "UTC", added_ms: int = 0
     ) -> None:
         self.cron = " ".join(ALIASES.get(cron.strip().lower(), cron).split())
-        self._every_ms, self._at_ms, self._added_ms = every_ms, at_ms, added_ms
+        self._every_ms = every_ms
+        self._at_ms = at_ms
+        self._added_ms = added_ms
         try:
             self._zone = find_zone(zone.strip() or "UTC")
         except Refused as error:

@@ -29,7 +29,9 @@ class Schedules:
     """The schedule calls of the API. Thread-safe. `scheduler.py` fires the schedules."""
 
     def __init__(self, ledger: KeyService, table: SchedulesTable, submits: Submits) -> None:
-        self._ledger, self._table, self._submits = ledger, table, submits
+        self._ledger = ledger
+        self._table = table
+        self._submits = submits
 
     def add(self, schedule: Schedule, *, is_replacing: bool, who: str, timeout_s: float) -> bool:
         """Create or replace a schedule. Return False if an identical one exists."""

@@ -61,7 +61,8 @@ class SchedulesTable:
         # The last `ScheduleState.number` assigned. Adding or replacing a schedule gives it a new number, so that a
         # "fire" command that was built for the replaced schedule is refused.
         self._number = 0
-        self._on_change, self._schedules_max = on_change, schedules_max
+        self._on_change = on_change
+        self._schedules_max = schedules_max
 
     def states(self) -> dict[str, ScheduleState]:
         """Return a consistent copy of the states, by name."""

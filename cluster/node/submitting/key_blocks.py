@@ -28,7 +28,8 @@ class KeyBlocks:
     """
 
     def __init__(self, ledger: KeyService, may_issue_keys: Callable[[float], bool]) -> None:
-        self._ledger, self._may_issue_keys = ledger, may_issue_keys
+        self._ledger = ledger
+        self._may_issue_keys = may_issue_keys
         self._lock = threading.Lock()
         self._free: deque[range] = deque()
         self._prefetch: Future[range] | None = None

@@ -60,7 +60,8 @@ class Routes:
         self.known = known
         self._lane_for = lane_for
         self._max_backlog_s = max_backlog_s
-        self._admission, self._lock = Admission(), threading.Lock()
+        self._admission = Admission()
+        self._lock = threading.Lock()
 
     def update_backlog(self, backlog: ClusterBacklog) -> None:
         with self._lock:

@@ -80,15 +80,23 @@ class Submits:
         debounced: DebouncedSubmits | None = None,
         older_than: Callable[[str], Collection[str]] = lambda release: (),
     ) -> None:
-        self._ledger, self._debounced = ledger, debounced
-        self._producer, self._prompt_producer, self._durable_producer = producer, prompt_producer, durable_producer
-        self._may_issue_keys, self._older_than = may_issue_keys, older_than
-        self._routes, self._known = routes, routes.known
+        self._ledger = ledger
+        self._debounced = debounced
+        self._producer = producer
+        self._prompt_producer = prompt_producer
+        self._durable_producer = durable_producer
+        self._may_issue_keys = may_issue_keys
+        self._older_than = older_than
+        self._routes = routes
+        self._known = routes.known
         blocks = KeyBlocks(ledger, may_issue_keys)
-        self.issue_keys, self.reserve = blocks.issue_keys, blocks.reserve
+        self.issue_keys = blocks.issue_keys
+        self.reserve = blocks.reserve
         self.resolve_rename = self._known.resolve_rename
-        self.check, self.prepare_retry = self._known.check, routes.prepare_retry
-        self.backlog, self.cluster_backlog = routes.backlog, routes.cluster_backlog
+        self.check = self._known.check
+        self.prepare_retry = routes.prepare_retry
+        self.backlog = routes.backlog
+        self.cluster_backlog = routes.cluster_backlog
         self.update_backlog = routes.update_backlog
         self._lock = threading.Lock()  # for the counts
         # Submits with a `unique` value: "bound" counts new values, and "met" duplicates. "stored_again" counts the

@@ -55,8 +55,11 @@ class Doubts:
         producer: TaskProducer,
         prefix: str,
     ) -> None:
-        self._ledger, self._stored, self._in_memory = ledger, stored, in_memory
-        self._producer, self._results_topic = producer, results_topic(prefix)
+        self._ledger = ledger
+        self._stored = stored
+        self._in_memory = in_memory
+        self._producer = producer
+        self._results_topic = results_topic(prefix)
         self._lock = threading.Lock()
         self.counters = {"doubt_resolved_executed": 0, "doubt_resolved_retry": 0}
         self._logged_in_doubt = 0  # the number in doubt at the last call of `watch`

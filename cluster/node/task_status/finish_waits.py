@@ -34,7 +34,8 @@ class FinishWaits:
         is_closing: threading.Event,
         failed: Callable[[BaseException], None],
     ) -> None:
-        self._executed, self._is_closing = executed, is_closing
+        self._executed = executed
+        self._is_closing = is_closing
         self._callbacks: dict[_Wait, Callable[[], object]] = {}
         self._has_short_wait = threading.Event()
         self._timeouts = OnDemandThread("wait-timeouts", self._end_overdue, failed)

@@ -132,7 +132,8 @@ class _Explainer:
     """Builds the `(code, sentence)` pairs for one task."""
 
     def __init__(self, facts: TaskFacts, utc_offset_s: int) -> None:
-        self._facts, self._zone = facts, timezone(timedelta(seconds=utc_offset_s))
+        self._facts = facts
+        self._zone = timezone(timedelta(seconds=utc_offset_s))
 
     def all(self) -> Iterator[tuple[str, str]]:
         facts, status = self._facts, self._facts.status

@@ -36,7 +36,8 @@ class StoredTasks:
     """Searches by key. Thread-safe. One search runs at a time, and no Kafka client stays open between searches."""
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str) -> None:
-        self._kafka, self._prefix = kafka, prefix
+        self._kafka = kafka
+        self._prefix = prefix
         self._read_lock = threading.Lock()
 
     def find(self, wanted: Mapping[int, int], timeout_s: float) -> tuple[dict[int, StoredTask], bool]:

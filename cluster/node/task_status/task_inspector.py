@@ -267,9 +267,8 @@ class TaskInspector:
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
         place = facts.in_executor
         if place is None and facts.envelope is not None and handler in self._context.executor.handlers:
-            place = self._context.executor.place(
-                key, handler, facts.envelope.kind
-            )  # has the lane even without the task
+            # Has the lane even without the task.
+            place = self._context.executor.place(key, handler, facts.envelope.kind)
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
         doubt = self._context.ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None

@@ -66,9 +66,12 @@ class DeletionAudit:
         monitor: SharedConsumer,
         watch: TopicWatch,
     ) -> None:
-        self._ledger, self._producer, self._watch = ledger, producer, watch
+        self._ledger = ledger
+        self._producer = producer
+        self._watch = watch
         self._kafka, self._node, prefix = settings.kafka_access, settings.listen, settings.prefix
-        self._tasks, self._owner_topic = tasks_topic(prefix), owner_topic(prefix)
+        self._tasks = tasks_topic(prefix)
+        self._owner_topic = owner_topic(prefix)
         self._groups = {self._tasks: self._tasks} | dict.fromkeys(delay_topics(prefix), delay_group(prefix))
         self._bounds = BoundsReader(self._kafka, [*self._groups, self._owner_topic], monitor)
         self._deletions: Sequence[Deletion] = ()  # copied on write
@@ -76,7 +79,8 @@ class DeletionAudit:
         self._read_up_to = 0  # in the owner topic
         self._identities = watch.identities
         self._offsets = DeletedOffsets(self._tasks)
-        self._due_at, self._lock = math.inf, threading.Lock()
+        self._due_at = math.inf
+        self._lock = threading.Lock()
 
     def audit_before_reading(self) -> None:
         """Make the first audit. The node goes on if that fails, because running tasks matters more."""

@@ -63,7 +63,10 @@ class LedgerRebuild:
     """
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService, orders: OrderTable) -> None:
-        self._kafka, self._prefix, self._ledger, self._orders = kafka, prefix, ledger, orders
+        self._kafka = kafka
+        self._prefix = prefix
+        self._ledger = ledger
+        self._orders = orders
 
     def newest_key(self) -> int:
         """Return the highest key that Kafka knows of, or 0. This reads all topics."""

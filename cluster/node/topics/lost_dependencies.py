@@ -32,8 +32,12 @@ class LostDependencies:
     """Implements `Evidence`, and runs the search whenever `check` is called."""
 
     def __init__(self, context: NodeContext, flow: FlowThread, results: ResultReader, audit: DeletionAudit) -> None:
-        self._context, self._flow, self._results, self._audit = context, flow, results, audit
-        self.now, self.watched = time.monotonic, flow.watched
+        self._context = context
+        self._flow = flow
+        self._results = results
+        self._audit = audit
+        self.now = time.monotonic
+        self.watched = flow.watched
         self._ledger_loss = self._topic_loss = Loss(0, "")
         self._search = LossSearch(context.ledger, self)
         flow.follow_losses(self._search)

@@ -38,9 +38,13 @@ class LostOrders:
     """Calls `remove_lost_tasks` after a task or delay topic was replaced. For one thread."""
 
     def __init__(self, settings: NodeSettings, ledger: KeyService, orders: OrderTable, watch: TopicWatch) -> None:
-        self._settings, self._ledger, self._orders, self._watch = settings, ledger, orders, watch
+        self._settings = settings
+        self._ledger = ledger
+        self._orders = orders
+        self._watch = watch
         self._topics = [tasks_topic(settings.prefix), *delay_topics(settings.prefix)]
-        self._path, self._retry_at = settings.data_dir / FILE_NAME, 0.0
+        self._path = settings.data_dir / FILE_NAME
+        self._retry_at = 0.0
         self._checked_stamps: object = None  # by topic, as of the last complete search; None before the first start
         self._checked_replacements = 0
         try:

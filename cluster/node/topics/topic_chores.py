@@ -47,15 +47,19 @@ class TopicChores:
         audit: DeletionAudit,
         lost_dependencies: LostDependencies,
     ) -> None:
-        self._settings, self._ledger = context.settings, context.ledger
-        self._settled, self._ownership = settled, ownership
+        self._settings = context.settings
+        self._ledger = context.ledger
+        self._settled = settled
+        self._ownership = ownership
         self._follower = TopicFollower(watch, watch.topics)
         self._lost_orders = LostOrders(context.settings, context.ledger, context.orders, watch)
         self._lost_dependencies = lost_dependencies
-        self._audit, self._review = audit, TopicReview(context.settings, watch.problems)
+        self._audit = audit
+        self._review = TopicReview(context.settings, watch.problems)
         self.delayed: int | None = None
         self._thread = WatchedThread("topic-chores", self._run, context.failed, stop_s=STOP_S)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def _run(self) -> None:
         self._adjust_topics()

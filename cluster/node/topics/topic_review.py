@@ -34,7 +34,9 @@ class TopicReview:
     """Reviews the topics periodically, and reports to `problems`. For one thread."""
 
     def __init__(self, settings: NodeSettings, problems: KafkaProblems) -> None:
-        self._settings, self._kafka, self._problems = settings, settings.kafka_access, problems
+        self._settings = settings
+        self._kafka = settings.kafka_access
+        self._problems = problems
         self._due_at = time.monotonic() + REVIEW_EVERY_S
         self._replicas: dict[str, int] = {}  # by topic, as of the last review
 

@@ -105,10 +105,13 @@ class TopicOwnership:
         watch = watch or TopicWatch(settings.kafka_access)
         self._follower = TopicFollower(watch, [owner_topic(settings.prefix)])
         self._is_record_lost = False  # whether the owner topic was replaced, and has not been seen with a record since
-        self._settings, self._ledger, self._producer = settings, ledger, producer
+        self._settings = settings
+        self._ledger = ledger
+        self._producer = producer
         self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)  # reads the owner record
         self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, ledger, context.orders)
-        self._on_owned, self._on_caught_up = on_owned, on_caught_up
+        self._on_owned = on_owned
+        self._on_caught_up = on_caught_up
         self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
         self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
         self._has_logged_wait = False
@@ -117,11 +120,13 @@ class TopicOwnership:
         self.is_rebuilding = False
         self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
         self._requested_partitions = PARTITIONS  # the most that this node has requested for the task topic
         node = f"{host_if_loopback([settings.listen])} {settings.listen}"
         self._heartbeat = Heartbeat(settings.kafka_access, settings.prefix, node, failed, watch.problems)
-        self.leave, self.kafka_client = self._heartbeat.stop, self._heartbeat.client
+        self.leave = self._heartbeat.stop
+        self.kafka_client = self._heartbeat.client
         watch.on_replaced.append(lambda _topics: self.kafka_client.renew())
         watch.on_rotated.append(self.kafka_client.renew)
 

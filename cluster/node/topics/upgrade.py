@@ -33,9 +33,11 @@ class Upgrade:
     """Proposes the switch. Its thread ends at the switch, and any thread may call its methods."""
 
     def __init__(self, ledger: KeyService, table: VersionTable, failed: Failed) -> None:
-        self._ledger, self._table = ledger, table
+        self._ledger = ledger
+        self._table = table
         self._thread = WatchedThread("upgrade", self._run, failed)
-        self.start, self.stop = self._thread.start, self._thread.stop
+        self.start = self._thread.start
+        self.stop = self._thread.stop
 
     def switch(self, timeout_s: float) -> None:
         """Switch now, which is safe to repeat. Raises `Unavailable` if no quorum responds in time."""

@@ -55,7 +55,9 @@ class Cause(enum.Enum):
     NO_HANDLER = "no-worker", "no-handler", Reach.ABSENT
 
     def __init__(self, queue_code: str, task_code: str, reach: Reach) -> None:
-        self.queue_code, self.task_code, self.reach = queue_code, task_code, reach
+        self.queue_code = queue_code
+        self.task_code = task_code
+        self.reach = reach
 
     def __new__(cls, *_: object) -> Cause:
         member = object.__new__(cls)

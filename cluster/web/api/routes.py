@@ -106,7 +106,8 @@ class HttpApi:
     """Builds the ASGI application, `app`, whose paths are relative to where it is mounted."""
 
     def __init__(self, authorizer: RequestAuthorizer, calls: NodeCalls) -> None:
-        self._authorizer, self._calls = authorizer, calls
+        self._authorizer = authorizer
+        self._calls = calls
         self._running: dict[Operation, int] = {}
         routes = [Route(path, self._endpoint(methods), methods=list(methods)) for path, methods in OPERATIONS.items()]
         handlers: dict[Any, Any] = dict.fromkeys((HTTPException, QuorateError, Exception), _error)

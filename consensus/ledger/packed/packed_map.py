@@ -36,7 +36,8 @@ class PackedMap(Generic[Key]):
 
     def __init__(self) -> None:
         self._shards: dict[int, bytes] = {}
-        self._count, self._packer = 0, msgpack.Packer()
+        self._count = 0
+        self._packer = msgpack.Packer()
         # By shard: the size of its last entry, if that was just appended. It can be updated without the others.
         self._last_entry_bytes: dict[int, int] = {}
 

@@ -61,8 +61,11 @@ class PluginDirectory:
         key: Path | None = None,
     ) -> None:
         self.refused: dict[str, str] = {}
-        self._directory, self._key = directory.resolve(), key
-        self._load, self._unload, self._failed = load, unload, failed
+        self._directory = directory.resolve()
+        self._key = key
+        self._load = load
+        self._unload = unload
+        self._failed = failed
         # The wheels in the directory are not signed, so they are not installed if signatures are required.
         wheels = [self._directory / WHEELS] if key is None else []
         self._store = PluginStore(store, *wheels)

@@ -127,7 +127,8 @@ class JavaThread:
     __slots__ = ("run_handler", "run_number", "stop", "task")
 
     def __init__(self, seat: Any) -> None:
-        self.run_handler, self.stop = seat.run, seat.stop
+        self.run_handler = seat.run
+        self.stop = seat.stop
         self.run_number = 0
         self.task: ForeignTask | None = None
 

@@ -59,7 +59,8 @@ class Library:
     """A loaded library. Its calls never overlap, so they share one context struct."""
 
     def __init__(self, ffi: Any, path: str) -> None:
-        self._ffi, self._path = ffi, path
+        self._ffi = ffi
+        self._path = path
         try:
             # Given a path with a slash, the dynamic linker does not search other directories.
             self._library = ffi.dlopen(str(Path(path).absolute()), ffi.RTLD_NOW | ffi.RTLD_LOCAL)

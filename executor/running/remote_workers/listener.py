@@ -46,7 +46,8 @@ class WorkerListener:
                 f"connections from remote workers to {address} would not be encrypted; configure certificates for the "
                 "node, or listen on 127.0.0.1"
             )
-        self._address, self._credentials = address, credentials
+        self._address = address
+        self._credentials = credentials
         self._threads = ThreadPoolExecutor(WORKERS_MAX, thread_name_prefix="workers")
         self._server = grpc.server(self._threads, maximum_concurrent_rpcs=WORKERS_MAX, options=SERVER_OPTIONS)
         workers_pb2_grpc.add_WorkersServicer_to_server(_Servicer(portal, access), self._server)  # type: ignore[no-untyped-call]
@@ -77,7 +78,8 @@ class WorkerListener:
 
 class _Servicer(workers_pb2_grpc.WorkersServicer):
     def __init__(self, portal: OwnerThreadPortal, access: Access) -> None:
-        self._portal, self._access = portal, access
+        self._portal = portal
+        self._access = access
 
     def Work(self, messages: Iterator[pb.FromWorker], context: grpc.ServicerContext) -> Iterator[pb.ToWorker]:
         """Serve one worker: authenticate it, register it, start its reader thread and yield its outgoing messages."""

@@ -47,7 +47,8 @@ class RemoteSession:
     """
 
     def __init__(self, slots: int, now: float, return_s: float = RETURN_S) -> None:
-        self.slots, self.return_s = slots, return_s
+        self.slots = slots
+        self.return_s = return_s
         self.state = SessionState.CONNECTED
         self.received = 0
         self.given_up: set[int] = set()

@@ -172,7 +172,8 @@ class OwnerThreadPortal:
     """
 
     def __init__(self, intake: Intake, workers: RemoteWorkers, is_drained: Callable[[], bool]) -> None:
-        self._intake, self._workers = intake, workers
+        self._intake = intake
+        self._workers = workers
         self._is_drained = is_drained
 
     def count(self, request: pb.WorkerCountRequest) -> pb.WorkerCount:

@@ -25,7 +25,8 @@ class RenewedCredentials:
     """
 
     def __init__(self, ca: Path, certificate: Path, key: Path, *, requires_certificate: bool) -> None:
-        self._files, self._requires_certificate = (ca, certificate, key), requires_certificate
+        self._files = (ca, certificate, key)
+        self._requires_certificate = requires_certificate
         self._certificate_file = certificate
         self._lock = threading.Lock()
         self._last_contents = self._contents()

@@ -38,7 +38,10 @@ class RunnerProcess(Runner):
     def __init__(self, start: Start, log: LogForm | None = None, modules_fd: int | None = None) -> None:
         # `forked` puts the real pid in the name.
         super().__init__(start.runner, "the worker process 0", start.source, start.slots)
-        self.form, self._log, self._handler, self._cores = start.form, log, start.handler, start.cores
+        self.form = start.form
+        self._log = log
+        self._handler = start.handler
+        self._cores = start.cores
         self._shared_fds = [] if modules_fd is None else [modules_fd]  # the supervisor closes them
         self.pidfd = -1
         self.cause = ""

@@ -56,7 +56,8 @@ class RunnerSupervisor:
         self._writing: set[Channel] = set()  # channels that wait for their socket to become writable
         self._exiting: list[Runner] = []  # runners that have exited or are about to
         self._server: ForkServerClient | None = None
-        self._log_form, self._memory_mb = log, memory_mb or 0
+        self._log_form = log
+        self._memory_mb = memory_mb or 0
         self._last_will: tuple[str, ...] = ()
         self._module_files: dict[tuple[Source, str], int] = {}  # for `SavedModules`, by version and handler
         self._is_first_server = True

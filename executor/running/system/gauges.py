@@ -26,7 +26,8 @@ class Gauges:
     """Reads memory use and CPU pressure, taking this process's control groups and the user's `memory_mb` into account."""
 
     def __init__(self, groups: ControlGroups | None = None, memory_mb: int | None = None) -> None:
-        self._groups, self._memory_mb = groups or ControlGroups(), memory_mb
+        self._groups = groups or ControlGroups()
+        self._memory_mb = memory_mb
         self._pressure = self._groups.cpu_pressure_file() or PRESSURE
         self._memory = MemoryUse(0, sys.maxsize)
 

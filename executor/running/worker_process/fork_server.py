@@ -71,7 +71,8 @@ class ForkServer:
     """Forks workers on request. Each child calls `run` with its spec, and exits with the returned status."""
 
     def __init__(self, connection: socket.socket, run: Callable[..., int]) -> None:
-        self._connection, self._run = connection, run
+        self._connection = connection
+        self._run = run
         self._poll = select.poll()
         self._poll.register(connection.fileno(), select.POLLIN)
         self._children: dict[int, Child] = {}  # by pid

@@ -43,7 +43,8 @@ class Preloaders:
     """
 
     def __init__(self, poll: select.poll, run: Callable[[socket.socket, WorkerSpec, Sequence[int]], NoReturn]) -> None:
-        self._poll, self._run = poll, run
+        self._poll = poll
+        self._run = run
         self._by_fd: dict[int, _Preloader] = {}
 
     def __contains__(self, fd: int) -> bool:

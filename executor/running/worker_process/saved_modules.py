@@ -37,7 +37,9 @@ class SavedModules:
     """An import finder for the modules that are saved in the file `fd`. Create it before importing the application."""
 
     def __init__(self, fd: int) -> None:
-        self._fd, self._started_ns, self._preloaded = fd, time.time_ns(), set(sys.modules)
+        self._fd = fd
+        self._started_ns = time.time_ns()
+        self._preloaded = set(sys.modules)
         self._saved: dict[str, tuple[str, bytes]] = {}  # the path and text, by module name
         os.set_inheritable(fd, False)
         with suppress(ValueError):  # nothing is saved yet, or only a part

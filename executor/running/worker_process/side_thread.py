@@ -74,12 +74,14 @@ class SideThread:
     def __init__(
         self, control: socket.socket, failed: Callable[[Failure], None], output: Output, programs: TaskPrograms
     ) -> None:
-        self._output, self._programs = output, programs
+        self._output = output
+        self._programs = programs
         self.reports = ProgressReports(self.wake, time.monotonic)
         self.probe_s = 0.0
         self.stopping: set[int] = set()
         self.exit_by_s = math.inf
-        self._control, self._failed = control, failed
+        self._control = control
+        self._failed = failed
         self._wakeup = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._messages: deque[list[object]] = deque()
         self._received: deque[Message] = deque()  # commands, which wait here until a form is attached

@@ -71,7 +71,8 @@ class Classifier:
         self.is_resource_settled = False
         self.is_long = False
         self.is_settled = False
-        self._is_async, self._has_threads = is_async, has_threads
+        self._is_async = is_async
+        self._has_threads = has_threads
         self.overran_recently = False
         self.blocking = LoopBlocking()
         self._placement = self.blocking.placement  # the one that `resource` and `why` reflect

@@ -31,7 +31,8 @@ class LoopBlocking:
     """Follows the steps of one handler's runs. `why` is the reason for its `placement`."""
 
     def __init__(self) -> None:
-        self.placement, self.why = Placement.SHARED_LOOP, ""
+        self.placement = Placement.SHARED_LOOP
+        self.why = ""
         self._runs_since_slow_step = SLOW_STEP_SPAN_RUNS
         self._long_runs = self._quick_runs = 0
         self._quick_runs_wanted = QUICK_RUNS

@@ -110,7 +110,8 @@ class Pool:
         self.outside: dict[Lane, OutsideBacklog] = {}
         self.cores_per_runner = 1
         self.has_started = False
-        self.failed_starts, self.failure = 0, ""
+        self.failed_starts = 0
+        self.failure = ""
         self.last_finished_s = float("-inf")
         self.start_at_s = 0.0
         self.replace_niced_at_s = 0.0

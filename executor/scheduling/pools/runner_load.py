@@ -87,8 +87,10 @@ class SlotBatch:
     position: int = field(init=False)
 
     def __post_init__(self) -> None:
-        self.started_at_s, self.left = self.sent_s, len(self.tasks)
-        self.form, self.lane = self.queue.form, self.queue.lane
+        self.started_at_s = self.sent_s
+        self.left = len(self.tasks)
+        self.form = self.queue.form
+        self.lane = self.queue.lane
         self.is_call = self.queue.batching is not None
         self.position = self.queue.limiter.position
 

@@ -36,7 +36,9 @@ class Staffing:
     """
 
     def __init__(self, next_number: Callable[[], int], log: DecisionLog, out: list[Instruction]) -> None:
-        self._next_number, self._log, self._out = next_number, log, out
+        self._next_number = next_number
+        self._log = log
+        self._out = out
 
     def staff(self, pool: Pool, now: float, at_most: int = sys.maxsize) -> None:
         """Start `at_most` of the pool's missing runners, unless it is unneeded, being removed, backing off or remote."""

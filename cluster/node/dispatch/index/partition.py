@@ -49,9 +49,12 @@ class Partition:
     """
 
     def __init__(self, opened: Opened, now: float) -> None:
-        self.id, self.end, self.is_clean = opened.partition, opened.end, opened.is_clean
+        self.id = opened.partition
+        self.end = opened.end
+        self.is_clean = opened.is_clean
         self.subqueues: dict[QueueId, Subqueue] = {}
-        self.open, self.unserved = BitMap64(), UnservedTenants()
+        self.open = BitMap64()
+        self.unserved = UnservedTenants()
         self.position = self._reported_offset = opened.start
         self.is_leaving = False
         self.copied_ms: dict[bytes, int] = {}

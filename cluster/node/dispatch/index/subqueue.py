@@ -103,13 +103,16 @@ class Subqueue:
     )
 
     def __init__(self, origin: RecordOrigin, *, suspects: int, now: float) -> None:
-        self.origin, self.suspects = origin, suspects
-        self.open, self.uncached = BitMap64(), BitMap64()
+        self.origin = origin
+        self.suspects = suspects
+        self.open = BitMap64()
+        self.uncached = BitMap64()
         self.gate = Gate() if origin.queue.dependent else None
         self._chunks: deque[_Chunk] = deque()
         self.cached = self.cached_bytes = self.since_ms = self.read_ahead = self.swept_below = self.purged = 0
         self.record_bytes = 0.0
-        self.used_s, self.swept_s = float("-inf"), now
+        self.used_s = float("-inf")
+        self.swept_s = now
 
     @property
     def waiting(self) -> int:

@@ -71,7 +71,10 @@ class Lender:
     """
 
     def __init__(self, index: Index, ledger: Ledger, node: NodeState, withholds: Withholds) -> None:
-        self._index, self._ledger, self._node, self._withholds = index, ledger, node, withholds
+        self._index = index
+        self._ledger = ledger
+        self._node = node
+        self._withholds = withholds
         # The queues that may have tasks to offer, least recently lent first. A borrower treats a group's alike.
         self._groups: dict[Hashable, OrderedDict[QueueId, None]] = {}
         self._has_peers = False  # a single node does not maintain `_groups`

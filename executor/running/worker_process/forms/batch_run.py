@@ -45,7 +45,9 @@ class BatchRun:
 
     def __init__(self, services: WorkerServices, call: HandlerCall, tasks: Sequence[tuple[int, list[Any]]]) -> None:
         self.members: dict[int, TaskContext] = {}
-        self._services, self._call, self._tasks = services, call, dict(tasks)
+        self._services = services
+        self._call = call
+        self._tasks = dict(tasks)
         self._cancelled: set[int] = set()
 
     def cancel(self, number: int) -> None:

@@ -54,7 +54,8 @@ class LoopForm:
     def __init__(self, services: WorkerServices, *, slots: int) -> None:
         self.blocking_task = 0
         self._services = services
-        self._table, self._results = services.slot_table, services.results
+        self._table = services.slot_table
+        self._results = services.results
         self._reader = FrameReader()
         self._slots = slots
         self._loop = asyncio.new_event_loop()

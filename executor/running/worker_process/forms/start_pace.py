@@ -21,7 +21,9 @@ class StartPace:
     """Takes tasks from the inbox in groups, and measures their first steps. `resume` is called after each group."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop, inbox: TaskInbox, resume: Callable[[], None]) -> None:
-        self._loop, self._inbox, self._resume = loop, inbox, resume
+        self._loop = loop
+        self._inbox = inbox
+        self._resume = resume
         self._step_s: dict[str, float] = {}  # by handler, the mean first step in its last group
         self._group: list[tuple[int, list[Any]]] = []
         self._began_s = 0.0

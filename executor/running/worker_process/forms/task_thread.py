@@ -73,8 +73,12 @@ class TaskThread:
         self.is_abandoned = False
         self.interrupted: Interrupt | None = None
         self.interrupted_s = 0.0
-        self._services, self._inbox, self._watch_timeouts = services, inbox, watch_timeouts
-        self._table, self._leases, self._lock = services.slot_table, services.leases, inbox.lock
+        self._services = services
+        self._inbox = inbox
+        self._watch_timeouts = watch_timeouts
+        self._table = services.slot_table
+        self._leases = services.leases
+        self._lock = inbox.lock
         self._is_alone = False
         self._started_count = 0  # `TaskInbox.started_count` when the current task was assigned
         self._sample: Sample | None = None

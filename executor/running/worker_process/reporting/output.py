@@ -35,7 +35,8 @@ class Capture:
         self._changed = {} if changed is None else changed
         self.text = ""
         self.task: Sequence[Any] = ()
-        self._lines, self._partial_line = lines, ""
+        self._lines = lines
+        self._partial_line = ""
         self._lock = threading.Lock()
 
     def keep(self, text: str) -> None:

@@ -62,7 +62,8 @@ class ResultSender:
         self.stopped: list[int] = []
         self.costs: dict[int, int] = {}
         self.unsent_bytes = 0
-        self._socket, self.failures = data, failures
+        self._socket = data
+        self.failures = failures
         self._lock = threading.Lock()
         self._pid = os.getpid()
 
