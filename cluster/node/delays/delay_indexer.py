@@ -6,7 +6,7 @@ from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.watched_thread import Failed, OnDemandThread
 
 DELAYED_MIN = 150_000
-PAUSE_S = 0.05  # lets waiting lookups have their turn
+PAUSE_S = 0.05  # lets waiting lookups run
 
 
 class DelayIndexer:

@@ -233,7 +233,7 @@ class TaskInspector:
             abs(task_id) for task_id in self._context.orders.keys_of(order).unfinished(self._context.ledger.executed)
         ]
         if (burst := self._context.orders.bursts.get(facts.status.key)) is not None and not burst.is_closed:
-            unfinished.append(facts.status.key)  # a debounced task is listed only when its turn has come
+            unfinished.append(facts.status.key)  # a debounced task is listed only once it is dispatched
         if facts.status.key not in unfinished[1:]:
             return facts
         [first] = self._tasks.status(unfinished[:1], with_result=False, timeout_s=seconds_left(deadline))
@@ -267,7 +267,7 @@ class TaskInspector:
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
         place = facts.in_executor
         if place is None and facts.envelope is not None and handler in self._context.executor.handlers:
-            # Has the lane even without the task.
+            # The answer has the lane even if the executor lacks the task.
             place = self._context.executor.place(key, handler, facts.envelope.kind)
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
