@@ -41,16 +41,16 @@ def main() -> None:
 
 def _shorten(ledgers: list[KeyService]) -> None:
     """Shorten the node's timeouts, and append its `KeyService` to `ledgers` when it is created."""
-    from quorate.cluster.node import parts
     from quorate.cluster.node.lifecycle import run_rules as runs
+    from quorate.cluster.node.parts import local_parts
 
     def make(*arguments: Any, **options: Any) -> KeyService:
         ledgers.append(KeyService(*arguments, **options, lease_s=LEASE_S))
         return ledgers[-1]
 
     runs.CHECK_FOR_S = CHECK_FOR_S
-    assert parts.KeyService is KeyService, "the node creates its ledger in another module"
-    parts.KeyService = make  # type: ignore[misc,assignment]
+    assert local_parts.KeyService is KeyService, "the node creates its ledger in another module"
+    local_parts.KeyService = make  # type: ignore[misc,assignment]
 
 
 def _observe(marked: Marked) -> None:

@@ -66,8 +66,8 @@ def queue(*nodes: NodeNews) -> QueueView:
     return found
 
 
-def test_lent_and_held_tasks_wait_unless_they_are_running_or_in_doubt() -> None:
-    owner = node(0, 700, since_ms=50, counts={"dispatched": 5, "held": 13, "in_doubt": 2})
+def test_lent_and_parked_tasks_wait_unless_they_are_running_or_in_doubt() -> None:
+    owner = node(0, 700, since_ms=50, counts={"dispatched": 5, "parked": 13, "in_doubt": 2})
     found = queue(owner, node(1, 300, since_ms=20, running={"mail": 4}))
     assert (found.waiting, found.running, found.in_doubt, found.since_ms) == (1012, 4, 2, 20)
 
