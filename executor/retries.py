@@ -339,7 +339,8 @@ def _repeats(policy: Retry | None, fault: Fault) -> int:
     Only an exception that the policy retries may pass by itself. Crashes and timeouts are too expensive to repeat.
     """
     classes = fault.classes[1:]  # without the `SHARED` marker
-    if policy is None or not classes or classes in (_DIED_CLASSES, _TIMED_OUT_CLASSES) or LATER in classes:
+    # Compare only the most specific class, because a remote worker of another version may list other base classes.
+    if policy is None or not classes or classes[0] in (_DIED_CLASSES[0], _TIMED_OUT_CLASSES[0]) or LATER in classes:
         return 0
     _, rule = policy.rule(classes)
     return 0 if rule is None else min(REPEATS_MAX, rule.max_attempts - 1)

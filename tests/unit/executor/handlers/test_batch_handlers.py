@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 
+import quorate
 from quorate import Batch, Call, Handler, HandlerError, Retry, TaskState, handler, testing
 from quorate.executor import Again, Fault, GiveUp, Outcome, Status, decide, fault_of
-from quorate.executor.retries import REPEATED, REPEATS_MAX, SHARED, SHARED_MAX, as_shared
+from quorate.executor.retries import REPEATED, REPEATS_MAX, SHARED, SHARED_MAX, as_shared, class_names
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 
@@ -167,3 +168,12 @@ def test_a_raised_retry_later_does_not_replace_the_arguments_of_other_tasks(log:
         tasks = client.submit_many("batched", [(str(log), deed) for deed in ("replace", *map(str, range(SIZE - 1)))])
         client.run_all()
         assert [task.result()[1] for task in tasks] == ["ok", *map(str, range(SIZE - 1))]
+
+
+@pytest.mark.parametrize("name", ["TaskDied", "TaskTimedOut"])
+def test_a_crashed_or_timed_out_batch_of_an_older_worker_is_split_without_a_repeat(name: str) -> None:
+    classes = class_names(getattr(quorate, name))
+    without_the_root = [each for each in classes if not each.endswith("QuorateBaseError")]
+    assert len(without_the_root) < len(classes)
+    fault = Fault(classes=(SHARED, *without_the_root))
+    assert decide(Retry(), fault, {}, lambda: 1.0) == Again(after_s=0.0, rule=SHARED)
