@@ -65,7 +65,7 @@ def ambiguous_option_warning(handler: str, versions: Collection[str | None], opt
     names = [
         name
         for name in sorted(SUBMIT_KEYWORDS.intersection(option_keywords))
-        if any(parameters is not None and takes_by_name(parameters, name) for parameters in versions)
+        if any(takes_by_name(parameters, name, if_unknown=False) for parameters in versions)
     ]
     if not names:
         return ""

@@ -57,12 +57,14 @@ def _misfit(parameters: str | None, positional: int, names: tuple[str, ...]) -> 
 _cached_misfit = lru_cache(maxsize=4096)(_misfit)
 
 
-def takes_by_name(parameters: str | None, name: str) -> bool:
-    """Return whether `name` is an explicit keyword parameter (not `**kwargs`), or the signature is unknown."""
+def takes_by_name(parameters: str | None, name: str, *, if_unknown: bool = True) -> bool:
+    """Return whether `name` is an explicit keyword parameter (not `**kwargs`), or `if_unknown` without a signature."""
     signature = None if parameters is None else _parse(parameters)
-    return signature is None or (
-        name in signature.parameters
-        and signature.parameters[name].kind not in (*_PREFIXES, inspect.Parameter.POSITIONAL_ONLY)
+    if signature is None:
+        return if_unknown
+    return name in signature.parameters and signature.parameters[name].kind not in (
+        *_PREFIXES,
+        inspect.Parameter.POSITIONAL_ONLY,
     )
 
 

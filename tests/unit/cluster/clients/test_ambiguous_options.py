@@ -103,3 +103,7 @@ def test_a_node_warns_if_any_known_version_has_the_parameter(versions: list[str 
 def test_a_request_names_only_the_option_keywords_that_were_used(keywords: dict[str, Any], sent: object) -> None:
     [message] = wire.tasks_to_message([submitted_call("not_imported", (), dict(keywords))], [1]).tasks
     assert wire.task_from_message(message).option_keywords == sent
+
+
+def test_a_signature_in_an_unknown_format_causes_no_warning() -> None:
+    assert ambiguous_option_warning("render", ["page, <of a later version>"], ["delay_s"]) == ""
