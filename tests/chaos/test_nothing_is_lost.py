@@ -13,7 +13,7 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.consuming.whole_topics import whole_topics_consumer
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.audit import audit_tasks
 from quorate.cluster.local.local_cluster import LocalCluster

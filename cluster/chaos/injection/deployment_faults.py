@@ -18,7 +18,7 @@ from quorate.cluster.chaos.injection.stray_node import StrayNode
 from quorate.cluster.chaos.sandbox import LEDGER_TIMEOUT_S, POLL_S, Sandbox
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.local.processes import await_exits, children_of, send_signal
 from quorate.cluster.values.errors import Exhausted, QuorateError, Unavailable
 from quorate.cluster.values.log.topics import tasks_topic

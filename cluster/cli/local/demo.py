@@ -144,7 +144,7 @@ def standard_library() -> list[Path]:
 def _run(folder: Path, nodes: int, console: Console) -> Report:
     """Start a broker and the nodes, run the job, audit it, and stop everything."""
     from quorate.cluster.kafka.access.mock_broker import MockBroker  # other commands do not need Kafka
-    from quorate.cluster.kafka.queries.span_reader import read_record_keys
+    from quorate.cluster.kafka.queries.record_keys import read_record_keys
     from quorate.cluster.kafka.queries.uncommitted_keys import uncommitted_keys
     from quorate.cluster.local.demo_handlers import open_effects  # importing it registers the demo handlers
 

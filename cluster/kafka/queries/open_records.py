@@ -22,9 +22,9 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.lag import offsets_at
+from quorate.cluster.kafka.queries.record_keys import holds_checkpoint
 from quorate.cluster.kafka.queries.search import Search, open_search
 from quorate.cluster.kafka.queries.search_cursor import Cursor
-from quorate.cluster.kafka.queries.span_reader import holds_checkpoint
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import find_checkpoint, parse_pointer

@@ -14,8 +14,8 @@ from confluent_kafka.admin import AdminClient
 from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
+from quorate.cluster.kafka.queries.record_keys import has_had_records
 from quorate.cluster.kafka.queries.search import read_topic
-from quorate.cluster.kafka.queries.span_reader import has_had_records
 from quorate.cluster.kafka.topics.heartbeat import PARTITION, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess

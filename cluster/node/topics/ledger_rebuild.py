@@ -26,8 +26,8 @@ from pyroaring import BitMap64
 
 from quorate.cluster.kafka.queries.open_dependents import dependents_in
 from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.record_keys import record_keys
 from quorate.cluster.kafka.queries.search import read_topic
-from quorate.cluster.kafka.queries.span_reader import record_keys
 from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.dependencies.links import Link, recorded_link

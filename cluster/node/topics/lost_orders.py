@@ -14,7 +14,7 @@ import logging
 import time
 
 from quorate.cluster.atomic_files import replace_file
-from quorate.cluster.kafka.queries.span_reader import record_keys
+from quorate.cluster.kafka.queries.record_keys import record_keys
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.node.dispatch.parked import blocked_keys
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove

@@ -13,7 +13,7 @@ from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.dependencies.links import link_value

@@ -15,7 +15,7 @@ from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.queries.lag import LagReader
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
 from quorate.cluster.values.log.log_events import LogEvent, Progress, Scanned
 from quorate.cluster.values.log.ownership import Grant

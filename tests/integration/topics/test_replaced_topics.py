@@ -16,8 +16,8 @@ from confluent_kafka.cimpl import NewTopic
 from quorate import ResultGone, TaskDead
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.record_keys import record_keys
 from quorate.cluster.kafka.queries.search import read_topic
-from quorate.cluster.kafka.queries.span_reader import record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch

@@ -36,7 +36,7 @@ from quorate.cluster.kafka.access.problems import KafkaProblems
 from quorate.cluster.kafka.access.rotation import Rotation
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, repair_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses

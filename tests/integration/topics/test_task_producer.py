@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from quorate.cluster.kafka.consuming.whole_topics import whole_topics_consumer
-from quorate.cluster.kafka.queries.span_reader import read_record_keys
+from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, partition_of
 from quorate.cluster.kafka.writing.producer import PRODUCER_QUEUE_RECORDS_MAX, Answer, TaskProducer
