@@ -39,7 +39,7 @@ def test_held_shares_are_known_again_when_the_quorum_returns(tmp_path: Path) -> 
         held = HeldShares(leader)
         assert held.is_leased()
         too_long = "total:" + "x" * 10_000
-        held.request({too_long: 5}, {too_long: ShareRequest(limit=1, hold=1, wanted=1)})
+        held.request({too_long: 5}, {too_long: ShareRequest(limit=1, amount=1, wanted=1)})
 
         # When the other member is stalled meanwhile
         follower.on_message = stand_still  # runs on its Raft thread

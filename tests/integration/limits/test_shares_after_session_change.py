@@ -25,10 +25,10 @@ def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_return
         held = HeldShares(keys)
         assert held.is_leased()
         assert held.resolve()
-        held.request({OLD: 1}, {OLD: ShareRequest(limit=0, hold=1, wanted=1)})
+        held.request({OLD: 1}, {OLD: ShareRequest(limit=0, amount=1, wanted=1)})
 
         keys.close_session(held.session)  # as if the node had been suspended since `is_leased`
-        held.request({NEW: 1}, {NEW: ShareRequest(limit=0, hold=1, wanted=1)})
+        held.request({NEW: 1}, {NEW: ShareRequest(limit=0, amount=1, wanted=1)})
         assert keys.session != held.session
         assert list(keys.shares(NEW)) == [keys.session]
 
@@ -36,5 +36,5 @@ def test_a_share_that_was_granted_to_the_next_session_is_known_and_can_be_return
         assert held.is_leased()
         assert held.resolve()
         assert (held.own_share(OLD), held.own_share(NEW)) == (NO_SHARE, Share(1, 1))
-        held.request({NEW: 1}, {NEW: ShareRequest(limit=0, hold=0, wanted=0)})
+        held.request({NEW: 1}, {NEW: ShareRequest(limit=0, amount=0, wanted=0)})
         assert not keys.shares(NEW)
