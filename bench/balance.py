@@ -27,9 +27,10 @@ from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
-from bench.latency import Values, first_starts, started_waits
+from bench.latency import Values
 from bench.peers.environments import PeerMissing, Redis, environment, redis_server
 from bench.peers.python_peers import PEERS, ROOT, running_worker
+from bench.workloads.task_starts import first_starts, started_waits
 
 HANDLERS = ("bench.handlers.balance_handlers",)
 CELERY = "bench.peers.celery_balance"

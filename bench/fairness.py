@@ -32,7 +32,8 @@ from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import RunningCluster, executed, running_cluster
-from bench.latency import THREADS, Values, started_waits
+from bench.latency import Values
+from bench.workloads.task_starts import THREADS, started_waits
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.refusals import tenant_digest

@@ -26,9 +26,9 @@ from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import running_cluster
-from bench.latency import started_waits
 from bench.workloads.drain import Backlog, drain
 from bench.workloads.takeover import CLAIMS, HANDLERS, take_over
+from bench.workloads.task_starts import started_waits
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.kafka_jars import BrokerError
 

@@ -13,7 +13,6 @@ unit, the rate and, for more than one node, the cluster size: `start_p50_ms_200_
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,18 +21,13 @@ from typing import Any
 from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
-from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
-from bench.harness.task_events import read_events
 from bench.workloads.bare_kafka import round_trips_s
-from quorate.cluster.client.client import Client
+from bench.workloads.task_starts import THREADS, load
 
 RATES = (200, 1_000)
-THREADS = 16  # at 1,000 tasks per second, each thread then has 16 ms for a submit before its next one is due
 WARM_UP_TASKS = 300
 WARM_UP_PER_S = 150
-STARTED_WITHIN_S = 60.0
-POLL_INTERVAL_S = 0.05
 # Targets as multiples of Kafka's own latency in the same run, by rate and by figure suffix ("" is one node).
 P50_TARGETS = {(200, ""): 1.5, (1_000, ""): 3.0, (200, "_3_nodes"): 2.0, (1_000, "_3_nodes"): 4.0}
 
@@ -65,56 +59,6 @@ def measure_quorate(plan: Plan, nodes: int, directory: Path, kafka: str, values:
                     values[f"{name}_p{percent}_ms_{rate}{suffix}"].append(percentile(waits_s, percent) * 1000)
             values[f"submitter_late_p99_ms_{rate}{suffix}"].append(loaded.late_p99_ms)
             values[f"submit_p50_ms_{rate}{suffix}"].append(loaded.took_p50_ms)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class LoadLatencies:
-    """Sorted waits until the handler started, measured from the submit call and from the time that call was due."""
-
-    waits_s: list[float]
-    due_waits_s: list[float]
-    late_p99_ms: float  # how late the submit calls started
-    took_p50_ms: float  # duration of a submit call
-
-
-def load(client: Client, file: Path, per_s: float, seconds: float) -> LoadLatencies:
-    """Submit tasks at a steady rate, and wait until each has recorded its start in `file`."""
-    due_at: dict[int, float] = {}  # by the time of the call in ns, which identifies the task
-
-    def submit(due: float) -> None:
-        called_ns = time.monotonic_ns()
-        due_at[called_ns] = due
-        client.submit("note_start", called_ns, str(file))
-
-    sent = open_loop(submit, per_s=per_s, seconds=seconds, threads=THREADS)
-    if sent.failed:
-        raise RuntimeError(f"{sent.failed} of {sent.count} submits failed: {sent.why}")
-    started = first_starts(file, sent.count)
-    return LoadLatencies(
-        waits_s=sorted(at - called_ns / 1e9 for called_ns, at in started.items()),
-        due_waits_s=sorted(at - due_at[called_ns] for called_ns, at in started.items()),
-        late_p99_ms=sent.late_p99_ms,
-        took_p50_ms=sent.took_p50_ms,
-    )
-
-
-def started_waits(file: Path, count: int) -> list[float]:
-    """Wait for all tasks to start, and return their sorted waits from submit call to start."""
-    return sorted(at - called_ns / 1e9 for called_ns, at in first_starts(file, count).items())
-
-
-def first_starts(file: Path, count: int, within_s: float = STARTED_WITHIN_S) -> dict[int, float]:
-    """Wait for all tasks to start, and return each one's first start in seconds, by its submit time in ns."""
-    deadline = time.monotonic() + within_s
-    while True:
-        first: dict[int, float] = {}
-        for record in read_events(file):
-            first.setdefault(record.number, record.at_ns / 1e9)
-        if len(first) >= count:
-            return first
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"{len(first)} of {count} tasks had started after {within_s:g} s")
-        time.sleep(POLL_INTERVAL_S)
 
 
 def quorate_figures(values: Values, skip_reason: str) -> dict[str, Any]:

@@ -23,7 +23,7 @@ from bench.harness.backlog import disk_and_broker
 from bench.harness.callers import percentile
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.running_cluster import FLOOD_HANDLERS, running_cluster
-from bench.latency import first_starts
+from bench.workloads.task_starts import first_starts
 from quorate.cluster.outbox.database import connector
 from quorate.outbox import Outbox
 

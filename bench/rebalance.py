@@ -24,7 +24,7 @@ from bench.harness.backlog import disk_and_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.open_loop import LoadResult, open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
-from bench.latency import THREADS, first_starts, load
+from bench.workloads.task_starts import THREADS, first_starts, load
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
 

@@ -19,9 +19,9 @@ from pathlib import Path
 from bench.cost import THREADS, ResourceUsage
 from bench.harness.open_loop import open_loop
 from bench.harness.running_cluster import FLOOD_HANDLERS, RunningCluster, running_cluster
-from bench.latency import load
 from bench.scale import VOTERS
 from bench.workloads.drain import with_descendants
+from bench.workloads.task_starts import load
 
 HANDLERS = ("bench.handlers.turn_handlers", *FLOOD_HANDLERS)
 TURN_S = 1.5
