@@ -62,11 +62,12 @@ def running_cluster(
     cluster gets a new topic prefix.
     """
     prefix = prefix or fresh_prefix()
+    # `bench.versus` runs this function on releases that have no such argument.
+    celery: dict[str, Any] = {"celery_app": celery_app} if celery_app else {}
     cluster = LocalCluster(
         directory,
         nodes,
         handlers,
-        celery_app=celery_app,
         kafka=kafka,
         workers=workers,
         prefix=prefix,
@@ -75,6 +76,7 @@ def running_cluster(
         result_ttl_s=result_ttl_s,
         workers_by_node=workers_by_node,
         environment=lambda name: {**(environment or {}), **(environment_by_node or {}).get(name, {})},
+        **celery,
     )
     try:
         if prepare is not None:

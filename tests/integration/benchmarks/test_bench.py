@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -19,6 +20,7 @@ from bench.plots import flood_charts
 from bench.workloads import turns
 from bench.workloads.__main__ import in_pools, on_node
 from bench.workloads.catalog import WORKLOADS
+from tests.chaos.upgrades.versioned_node import unpack_release
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -149,3 +151,11 @@ def test_an_exported_commit_runs_a_turn_of_every_workload(tmp_path, kafka):
     versus.export("HEAD", tmp_path / "tree")
     with versus.side(tmp_path / "tree", tmp_path / "cluster", kafka, nodes=1) as turn:
         assert min(map(turn, turns.WORKLOADS)) > 0
+
+
+@pytest.mark.timeout(120)
+def test_the_oldest_comparable_release_runs_a_turn_with_todays_benchmarks(tmp_path, kafka):
+    tree = unpack_release("0.3", tmp_path / "tree")
+    shutil.copytree(versus.ROOT / "bench", tree / "bench")
+    with versus.side(tree, tmp_path / "cluster", kafka, nodes=1) as turn:
+        assert turn("round_trip") > 0
