@@ -11,12 +11,16 @@ from quorate.cluster.node.dispatch.holds.workers import Workers
 from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.node.dispatch.permitting import Permitting
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.log.reasons import Cause, Reason
+from quorate.executor import Batch, CheckTerms, CheckWhen, Lane
 from tests.dispatch import quotas
 from tests.dispatch.mutant import Mutant
+from tests.dispatch.scenario import ONCE, PLAIN, SPECIAL, Scenario, Submit
 
 _is_useless, _start, _reason_of = Limiting._is_useless, Permitting.start, limiting.reason_of
+_drop = Steps.drop
 
 
 def _nothing(*_: Any, **__: Any) -> None:
@@ -41,6 +45,24 @@ def _report_the_declared_value(account: Any, need: Any, *rest: Any) -> Reason:
 
 def _always_busy(*_: Any) -> Reason:
     return Reason(Cause.BUSY, "waiting for a free worker")
+
+
+def _keep_the_duplicates(self: Steps, task: Any) -> None:
+    duplicates, task.duplicates = task.duplicates, ()
+    _drop(self, task)
+    self.begin([each._replace(needs_claim=True) for each in duplicates])
+
+
+def stored_twice_on_a_busy_owner(seed: int) -> Scenario:
+    """Return a task with two records. Its owner takes both, but gives the slot to a long task, and a peer is idle."""
+    submits = [Submit(SPECIAL, 0.5, run_s=6.0), Submit(PLAIN, 1.0, run_s=5.0), Submit(ONCE, 2.0, run_s=12.0)]
+    submits.append(Submit(PLAIN, 2.8, records=2, guarantee="at-most-once"))
+    batched = {"lane": Lane.CPU_LONG, "batch": Batch(size=4, wait_s=0.05)}
+    check = CheckTerms(when=CheckWhen.ALWAYS, is_fencing=True)
+    handlers = {SPECIAL: {"lane": Lane.CPU_LONG}, PLAIN: batched, ONCE: batched | {"check": check}}
+    return Scenario(
+        seed=seed, submits=submits, handlers=handlers, nodes=2, non_voters=1, partitions=1, slots=1, returns=0.0
+    )
 
 
 IDLE, FALSE, LATE = "idle wait", "false reason", "started late"
@@ -68,6 +90,9 @@ PROGRESS_MUTANTS = {
     "an-unsure-check-holds-the-permit": Mutant((TaskPermits, "give_up", _nothing), LATE, quotas.unsure),
     "a-checked-task-needs-no-permit": Mutant((TaskPermits, "defer", _nothing), "limit exceeded", quotas.settling),
     "a-resumed-tenant-is-not-woken": Mutant((Pauses, "review", lambda *_: iter(())), IDLE, quotas.resumed),
+    "a-duplicate-keeps-a-returned-task": Mutant(
+        (Steps, "drop", _keep_the_duplicates), IDLE, stored_twice_on_a_busy_owner
+    ),
     "no-last-look-at-purges": Mutant(
         (TasksInFlight, "_is_paused_or_purged", _nothing), "stopped tenant offered", quotas.purged_while_settling
     ),

@@ -271,17 +271,20 @@ class Steps:
             for each in task.duplicates:
                 is_done = is_final or each.failed_attempt == record.failed_attempt
                 (self.out.completed if is_done else others).append(each)
-            self._continue_with(others)
+            if others:
+                self.begin([others[0]._replace(needs_claim=True), *others[1:]])
 
     def give_back(self, record: Record) -> None:
         self.out.given_back.append(record)
 
     def drop(self, task: LiveTask) -> None:
-        """Forget the task and give its record back. The task must have no step in progress, and no claim to end."""
-        self.give_back(task.record)
+        """Forget the task and give its records back. The task must have no step in progress, and no claim to end.
+
+        Keeping a duplicate would keep the key in flight here, so that an idle node could never borrow the task.
+        """
+        self.out.given_back += (task.record, *task.duplicates)
         del self._store.tasks[task.key]
         self._store.probation.remove(task.key)
-        self._continue_with(task.duplicates)
 
     def requeue(self, task: LiveTask) -> None:
         """Like `drop`, except that a task that is being cancelled is claimed, so that it can be marked as cancelled."""
@@ -289,8 +292,3 @@ class Steps:
             self.claim_again(task)
         else:
             self.drop(task)
-
-    def _continue_with(self, duplicates: Sequence[Record]) -> None:
-        """Claim the next record of the same key, if there is one."""
-        if duplicates:
-            self.begin([duplicates[0]._replace(needs_claim=True), *duplicates[1:]])

@@ -593,8 +593,8 @@ def test_a_record_that_comes_again_with_a_new_assignment_outlives_the_old_one() 
         RecordsArrived(records=[record(origin=LATER)]),
         claimed(ClaimKind.GO),
     )
-    assert flow.handle(ReleaseAnswered(keys=[1], owns=[True])) == [*GIVEN_BACK, Claim(pairs=[(1, 0)])]
-    flow.handle(claimed(ClaimKind.GO, 2), RunsSucceeded(keys=[1]))
+    assert flow.handle(ReleaseAnswered(keys=[1], owns=[True])) == [*GIVEN_BACK, GiveBack(origin=LATER, offsets=[10])]
+    flow.handle(RecordsArrived(records=[record(origin=LATER)]), claimed(ClaimKind.GO, 2), RunsSucceeded(keys=[1]))
     assert flow.handle(NEW) == [Complete(origin=LATER, offsets=[10])]
 
 
@@ -671,6 +671,12 @@ def test_a_second_record_of_a_run_without_a_claim_never_runs() -> None:
 def test_a_run_without_a_claim_that_has_no_outcome_is_given_back(ending: Ending) -> None:
     flow = Flow(unclaimed())
     assert flow.handle(ended(ending)) == GIVEN_BACK
+    assert (len(flow.core), flow.core.in_flight_bytes) == (0, {})
+
+
+def test_a_task_that_the_executor_returns_leaves_with_all_of_its_records() -> None:
+    flow = Flow(unclaimed(), unclaimed(offset=11))
+    assert flow.handle(ended(Ending.RETURNED)) == [GiveBack(origin=ORIGIN, offsets=[10, 11])]
     assert (len(flow.core), flow.core.in_flight_bytes) == (0, {})
 
 
