@@ -19,6 +19,8 @@ FAILED_SEEDS = {
     "tests.simulation --seed 864164968459": "the checker did not know that an operator can let a claim run again",
     "tests.dispatch --seed 633": "a task was charged with node deaths that it cannot have caused",
     "tests.dispatch --seed 4001743362": "two records of a task took turns on a busy node, which then could not lend it",
+    "tests.dispatch --seed 2428335690": "the checker expected a restarted node to know at once which handlers are awaited",
+    "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 240334588": "the checker expected that of a new node too",
 }
 
 

@@ -56,7 +56,7 @@ class Node:
 
     def __init__(self, world: World, name: str, *, is_voter: bool, is_special: bool) -> None:
         self._world, self.name, self.is_voter, self.is_special = world, name, is_voter, is_special
-        self.is_alive, self.paused_until_s = True, 0.0
+        self.is_alive, self.started_s, self.paused_until_s = True, world.now, 0.0
         self.is_mute = self.is_deaf = self.has_noticed_cut = self.is_drained = self.is_stopping = False
         self._turn_s, self._spins = float("inf"), 0
         self.clock_error_ms = world.changes.boot_clock_error_ms

@@ -10,7 +10,7 @@ from quorate.cluster.node.flow import gathering
 from quorate.cluster.node.flow.gathering import Gathering
 from quorate.executor import Guarantee
 from tests.dispatch.mutant import Mutant
-from tests.dispatch.scenario import PLAIN, Scenario, Submit
+from tests.dispatch.scenario import PLAIN, Change, Scenario, Submit
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
@@ -20,6 +20,7 @@ SLACK_S = 0.03  # the turns of the executor and the flow thread
 GATHER_S, FRESH_GATHER_S, FRESH_S = 0.1, 0.25, 0.45
 ANNOUNCED_S = 0.4  # by then every node knows of a wait
 LEARNED_S = 1.5  # this long after an awaited task has ended, the nodes know that its handler is awaited
+REPEATED_S = 10.0  # an awaited handler is not named again for this long, so a node that has just started can miss it
 AWAITED_EVERY = 5
 
 
@@ -55,7 +56,8 @@ class SuccessChecker:
         handler = world.submits[key].handler
         if ended_s - self._awaited_s.get(key, -math.inf) < gathering.AWAITED_S:
             for other in world.living():
-                if other is node or other.is_voter or node.is_voter:
+                is_told = other.started_s == 0 or other.started_s + REPEATED_S < self._awaited_s[key]
+                if other is node or (is_told and (other.is_voter or node.is_voter)):
                     self._lessons.setdefault((other, handler), []).append((world.now, self._waiters[key], node))
         is_awaited = any(
             at_s + LEARNED_S < ended_s and all(each.is_alive and not each.is_stopping for each in teachers)
@@ -114,6 +116,13 @@ def _trickle(seed: int) -> Scenario:
     return Scenario(seed=seed, submits=[Submit(PLAIN, 2.0 + number / 3) for number in range(24)])
 
 
+def _joining_after_a_wait(seed: int) -> Scenario:
+    """Return three rounds of tasks. A node joins after the first, and only the first two include an awaited task."""
+    rounds = ((2.0, AWAITED_EVERY), (5.0 + REPEATED_S, AWAITED_EVERY), (9.0 + REPEATED_S, AWAITED_EVERY - 1))
+    submits = [Submit(PLAIN, at_s + number / 3) for at_s, count in rounds for number in range(count)]
+    return Scenario(seed=seed, submits=submits, changes=[Change(4.0, "join")], partitions=4)
+
+
 def _announcing(change: Any) -> tuple[Any, str, Any]:
     def announcement(self: Gathering, now: float, executed: Any) -> Any:
         return (message := _announcement(self, now, executed)) and change(message)
@@ -132,6 +141,7 @@ GATHERING_MUTANTS = {
     "a-fresh-success-is-gathered-too-long": Mutant((gathering, "FRESH_GATHER_S", 1.0), HELD, _trickle),
     "a-handler-is-never-awaited": Mutant((gathering, "HANDLER_AWAITED_S", 0.0), HELD, _trickle),
     "an-awaited-handler-is-not-shared": Mutant(_announcing(lambda sent: sent._replace(handlers=())), HELD, _trickle),
+    "an-awaited-handler-is-named-once": Mutant((gathering, "SHARE_EVERY_S", 600.0), HELD, _joining_after_a_wait),
     "a-fresh-task-is-gathered": Mutant((gathering, "FRESH_S", 0.0), HELD, _fresh_beside_long),
     "an-ordered-task-is-gathered": Mutant(_ignoring(_unordered), HELD, _two_orders),
     "a-wait-is-not-announced": Mutant((gathering, "ANNOUNCE_AFTER_S", 60.0), HELD, _many_waits),
