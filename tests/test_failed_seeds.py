@@ -21,6 +21,7 @@ FAILED_SEEDS = {
     "tests.dispatch --seed 4001743362": "two records of a task took turns on a busy node, which then could not lend it",
     "tests.dispatch --seed 2428335690": "the checker expected a restarted node to know at once which handlers are awaited",
     "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 240334588": "the checker expected that of a new node too",
+    "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 1888543219": "nodes reserved limits for a finished task",
 }
 
 

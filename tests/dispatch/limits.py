@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from quorate.executor import Lane, Limit
@@ -137,6 +138,12 @@ def two_scarce_limits(seed: int) -> Scenario:
     submits += [Submit(ONCE, 1.5, prompt_s=13.0)]
     handlers = {PLAIN: {"limits": [first]}, LIMITED: {"limits": [second]}, ONCE: {"limits": [first, second]}}
     return Scenario(seed=seed, submits=submits, handlers=handlers, returns=0.0)
+
+
+def awaited_by_every_node(seed: int) -> Scenario:
+    """Return `two_scarce_limits` with more nodes, whose patience for the one task has grown long when it starts."""
+    submits = [Submit(name, at_s, run_s=4.0) for name, at_s in ((PLAIN, 0.0), (LIMITED, 2.0)) for _ in range(10)]
+    return replace(two_scarce_limits(seed), submits=[*submits, Submit(ONCE, 3.0)], nodes=5)
 
 
 def waiting_for_another(seed: int) -> Scenario:
