@@ -22,6 +22,7 @@ FAILED_SEEDS = {
     "tests.dispatch --seed 2428335690": "the checker expected a restarted node to know at once which handlers are awaited",
     "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 240334588": "the checker expected that of a new node too",
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 1888543219": "nodes reserved limits for a finished task",
+    "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 707000": "they did so for a second record of it too",
 }
 
 

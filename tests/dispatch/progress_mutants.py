@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from quorate.cluster.node.dispatch.holds import limiting
-from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
 from quorate.cluster.node.dispatch.holds.pauses import Pauses
 from quorate.cluster.node.dispatch.holds.workers import Workers
@@ -14,6 +13,7 @@ from quorate.cluster.node.dispatch.permitting import Permitting
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.node.permits.waiters import Waiter
 from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.executor import Batch, CheckTerms, CheckWhen, Lane
 from tests.dispatch import limits, quotas
@@ -86,7 +86,7 @@ PROGRESS_MUTANTS = {
         (Borrower, "keep", _nothing), LATE, quotas.expensive_for_its_tenant
     ),
     "a-task-that-has-gone-reserves-two-limits": Mutant(
-        (AvailableTasks, "may_be_empty", _nothing), IDLE, limits.awaited_by_every_node
+        (Waiter, "must_read_task", _nothing), IDLE, limits.awaited_by_every_node
     ),
     "a-settling-task-holds-its-permit": Mutant(
         [(Permitting, "_cannot_run_yet", _nothing), (TaskPermits, "give_up", _nothing)], IDLE, quotas.settling

@@ -76,6 +76,14 @@ class Waiter:
     patient_until_s: float = math.inf
     due_s: float = math.inf
 
+    def must_read_task(self, need: Need) -> bool:
+        """Return whether the task must be read before the waiter goes on to wait for `need`.
+
+        A task that has run elsewhere can leave a kept offer or a second record behind. Unless it is read, its waiter
+        would move between the lines and keep each limit idle in turn.
+        """
+        return self.task is None and need.subject != self.need.subject
+
 
 class Waiters:
     """This node's waiters, at most one for each handler and tenant. `on_end` is called with each one that ends.

@@ -42,10 +42,6 @@ class AvailableTasks:
     def has_local_tasks(self, queue: QueueId) -> bool:
         return self._index.waiting_in(queue) > 0
 
-    def may_be_empty(self, queue: QueueId) -> bool:
-        """Return whether only `keep_offer` suggests that the queue has tasks."""
-        return self._borrower.is_only_kept(queue) and not self.has_local_tasks(queue)
-
     def counts(self) -> Counter[tuple[str, str]]:
         """Return the number of tasks by handler and kind."""
         return self._index.waiting + self._borrower.offered()

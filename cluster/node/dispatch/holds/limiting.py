@@ -109,8 +109,8 @@ class Limiting(Hold):
             for need in self._needs(queue):
                 free = self._account.free(need, wall_ms, waiter.number if waiter else 0)
                 if free < 1:  # the task's cost is read when the waiter is ready
-                    if waiter is not None and waiter.task is None and self._available.may_be_empty(queue):
-                        return 1  # ask the owner first, so as not to reserve two limits for a task that has gone
+                    if waiter is not None and waiter.must_read_task(need):
+                        return 1
                     self._wait(queue, need, None, now, wall_ms)
                     break
                 wanted = min(wanted, max(1, free // need.units(mean_cost)))

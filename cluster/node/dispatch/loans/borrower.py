@@ -89,10 +89,6 @@ class Borrower:
     def offered_in(self, queue: QueueId) -> int:
         return sum([offers.get(queue, 0) for offers in self._offers.values()]) or int(queue in self._kept)
 
-    def is_only_kept(self, queue: QueueId) -> bool:
-        """Return whether a queue counts as offered although no node offers it any more."""
-        return queue in self._kept and not any(offers.get(queue) for offers in self._offers.values())
-
     def offered_queues(self) -> list[QueueId]:
         return [*(queue for offers in self._offers.values() for queue, tasks in offers.items() if tasks), *self._kept]
 
