@@ -23,6 +23,7 @@ FAILED_SEEDS = {
     "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 240334588": "the checker expected that of a new node too",
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 1888543219": "nodes reserved limits for a finished task",
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 707000": "they did so for a second record of it too",
+    "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 710000": "a handover waited for a damaged, lent record",
 }
 
 

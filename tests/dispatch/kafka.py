@@ -246,6 +246,9 @@ class Scanner:
         self._owned: dict[int, _Assignment] = {}
         self._is_polling = False
 
+    def is_handing_over(self) -> bool:
+        return any(each.is_leaving and not each.is_released for each in self._owned.values())
+
     def released(self) -> list[int]:
         return [number for number, each in self._owned.items() if each.is_released]
 

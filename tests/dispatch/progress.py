@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from typing import TYPE_CHECKING
 
+from quorate.cluster.node.dispatch.loans.loan_messages import SILENCE_S
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, NodeLoad
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.queues.queue_counts import BUSY_AFTER_MS, QueueCounter
@@ -41,6 +42,7 @@ class Progress:
         self._failing_s: dict[Node, float] = {}  # when each node was last seen in this trouble
         self._short_s: dict[Node, float] = {}
         self._attempts: dict[int, tuple[int, float]] = {}  # the claimed attempt of each key, and when it was first seen
+        self._damaged_s: dict[int, float] = {}  # when each damaged record was first seen in the dead-letter queue
         self._is_disturbed = self._has_lost_units = False
 
     def called(self, node: Node, handler: str) -> None:
@@ -56,7 +58,11 @@ class Progress:
                 self._failing_s[node] = world.now
             if node.workers.is_short_of_memory:
                 self._short_s[node] = world.now
-        is_disturbed, self._is_disturbed = self._is_disturbed or self._has_fault(), False
+        for key, task in world.submits.items():
+            if task.handler == GARBAGE and key in world.kafka.dead:
+                self._damaged_s.setdefault(key, world.now)
+        is_disturbed = self._is_disturbed or self._has_fault() or self._may_await_a_damaged_record()
+        self._is_disturbed = False
         suspicions = {} if is_disturbed else dict(self._suspicions())
         self._since_s = {name: self._since_s.get(name, world.now) for name in suspicions}
         for name, (allowed_s, message) in suspicions.items():
@@ -73,6 +79,12 @@ class Progress:
         has_old_sessions = world.ledger.renewed_s.keys() != {node.keys.session for node in nodes}
         is_electing = world.now < world.ledger.elected_s
         return bool(is_away or has_old_sessions or is_electing or world.loss or world.kafka.is_down or world.suspended)
+
+    def _may_await_a_damaged_record(self) -> bool:
+        """The ledger never shows a damaged record, so a handover waits until a loan that included one times out."""
+        world = self._world
+        is_recent = any(world.now < at_s + SILENCE_S for at_s in self._damaged_s.values())
+        return is_recent and any(node.scanner.is_handing_over() for node in world.living())
 
     def _suspicions(self) -> Iterator[tuple[Hashable, tuple[float, str]]]:
         """Yield what would be a violation if it lasted, with how long it may last and a message."""
