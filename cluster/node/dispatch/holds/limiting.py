@@ -110,7 +110,7 @@ class Limiting(Hold):
                 free = self._account.free(need, wall_ms, waiter.number if waiter else 0)
                 if free < 1:  # the task's cost is read when the waiter is ready
                     if waiter is not None and waiter.must_read_task(need):
-                        return 1
+                        return 1  # `request` reads the task, and waits for the limit then
                     self._wait(queue, need, None, now, wall_ms)
                     break
                 wanted = min(wanted, max(1, free // need.units(mean_cost)))
