@@ -24,6 +24,7 @@ FAILED_SEEDS = {
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 1888543219": "nodes reserved limits for a finished task",
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 707000": "a copy of a finished task reserved limits",
     "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 710000": "a handover waited for a damaged, lent record",
+    "pytest -q tests/dispatch/test_seeds.py -k every_dependent --seed 806000": "a replaced task died in a cancelled job",
 }
 
 

@@ -248,7 +248,7 @@ class Steps:
         """Give a task its outcome without running it."""
         if disposal.outcome is not Outcome.DEAD:
             self.mark(task, disposal.outcome)
-        elif task.key in self._store.cancelling and not task.may_have_run:  # it was cancelled with its dependency
+        elif task.key in self._store.cancelling and not task.is_recovered:  # it was cancelled with its dependency
             self.mark(task, Outcome.CANCELLED)
         else:
             self.store_dead(task, disposal.reason)

@@ -704,10 +704,11 @@ def test_a_task_that_must_not_run_is_marked_and_first_dead_lettered_if_it_can_ne
     assert flow.handle(WriteAcked(keys=[1])) == [MarkUnclaimed(keys=[1], outcome="dead")]
 
 
-def test_a_dependent_that_is_cancelled_with_its_dependency_is_not_dead_lettered() -> None:
-    flow = Flow(record()._replace(disposal=Disposal(Outcome.DEAD, "its dependency was cancelled")))
+@pytest.mark.parametrize("after", [0, 1], ids=["submitted", "replaced by its first attempt"])
+def test_a_dependent_that_is_cancelled_with_its_dependency_is_not_dead_lettered(after: int) -> None:
+    flow = Flow(record(after=after)._replace(disposal=Disposal(Outcome.DEAD, "its dependency was cancelled")))
     flow.handle(CancelsChanged(keys={1}))
-    assert flow.handle(claimed(ClaimKind.GO)) == execute("cancelled")
+    assert flow.handle(claimed(ClaimKind.GO, after + 1)) == execute("cancelled", after + 1)
 
 
 def test_a_purged_retry_that_waited_behind_its_failed_attempt_does_not_run() -> None:
