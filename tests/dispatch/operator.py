@@ -139,12 +139,12 @@ class Operator:
         self._settle(key, Verb.RETRY, new_key)
         envelope = retry_of_dead(envelope, key, world.wall_ms)
         failures = max(0, old.failures - world.invariants.own_failures[key])
+        queue = queue_of(envelope, old.priority, DEFAULT_LANE)
+        old = old._replace(tenant=queue.tenant)  # a debounced task has the tenant of its last submit
         submit = world.submits[new_key] = old._replace(
             at_s=world.now, failures=failures, expires_s=0.0, last_step="confirm", retry_of=(key, *old.retry_of)
         )
-        value = header_of(queue_of(envelope, old.priority, DEFAULT_LANE)) + encode_envelope(
-            envelope, headroom_bytes=HEADROOM_BYTES
-        )
+        value = header_of(queue) + encode_envelope(envelope, headroom_bytes=HEADROOM_BYTES)
         store = partial(world.kafka.store, TOPIC, encode_key(new_key), value)
         world.after(0.0, partial(world.submit_in_order, new_key, submit, store) if submit.order else store)
 
