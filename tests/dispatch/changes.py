@@ -72,6 +72,8 @@ class Changes:
         """Set the wall clock of a node's flow thread back or forward, and perhaps correct it later."""
         world, chance = self._world, self._world.chance
         node.clock_error_ms += chance.choice((-1, 1)) * chance.choice(CLOCK_STEPS_MS)
+        successes = world.invariants.successes
+        successes.clock_lead_s = max(successes.clock_lead_s, node.clock_error_ms / 1000)
         world.invariants.checks["clock stepped"] += 1
         if chance.random() < 0.7:
             world.after(world.jitter(3.0), partial(setattr, node, "clock_error_ms", 0))

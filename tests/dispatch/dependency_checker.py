@@ -148,7 +148,9 @@ class DependencyChecker:
             if stage.run_if == "succeeded":
                 followed = self._must_follow.get(key, set()) if stage is task else set()
                 failed = {each for each in keys - excused - followed if self._known_outcome(each) is not Outcome.DONE}
-                found |= {Outcome.DEAD for each in failed if not world.submits[each].duplicate_of}
+                # A duplicate that an operator has cancelled first gets no link.
+                linked_duplicates = {each for each in self._links if world.submits[each].duplicate_of}
+                found |= {Outcome.DEAD for _ in failed - linked_duplicates}
             elif not _is_met(stage.run_if, set(map(self._known_outcome, self._latest(stage, stage.after)))):
                 found.add(Outcome.CANCELLED)
         return found

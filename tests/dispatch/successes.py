@@ -27,6 +27,7 @@ AWAITED_EVERY = 5
 class SuccessChecker:
     def __init__(self, world: World) -> None:
         self._world = world
+        self.clock_lead_s = 0.0  # the most that a node's clock has been ahead, which makes tasks seem older
         self._ended_s: dict[tuple[Node, int], float] = {}
         self._awaited_s: dict[int, float] = {}
         self._started_s: dict[int, float] = {}
@@ -71,11 +72,12 @@ class SuccessChecker:
 
     def _why_urgent(self, key: int, ended_s: float, has_awaited_handler: bool) -> str:
         world, task = self._world, self._world.submits[key]
+        seems_fresh = ended_s - task.at_s + self.clock_lead_s < FRESH_S
         reasons = {
             "ordered": task.order,
             "at-most-once": world.invariants.guarantee(key) is Guarantee.AT_MOST_ONCE,
             "awaited": ANNOUNCED_S < ended_s - self._awaited_s.get(key, ended_s) < gathering.AWAITED_S,
-            "fresh": has_awaited_handler and ended_s - task.at_s < FRESH_S and self._had_no_backlog(key, task),
+            "fresh": has_awaited_handler and seems_fresh and self._had_no_backlog(key, task),
         }
         return next((name for name, holds in reasons.items() if holds), "")
 
