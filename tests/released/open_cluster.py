@@ -16,6 +16,7 @@ import time
 from collections import Counter
 from datetime import date, datetime
 from functools import partial
+from importlib import import_module
 from pathlib import Path
 
 from cluster import Client, ResultGone  # as programs of 0.1 did
@@ -178,7 +179,40 @@ def look_at_0_5(client: Client, made: dict, notes: Path) -> dict:
     return found
 
 
-LOOKS = {"0.1": look_at_0_1, "0.2": look_at_0_2, "0.3": look_at_0_3, "0.4": look_at_0_4, "0.5": look_at_0_5}
+def look_at_0_6(client: Client, made: dict, notes: Path) -> dict:
+    """This cluster adds an alias, a dependent that follows a retry, and tasks of the real Celery library."""
+    states = partial(states_of, client)
+    found = {
+        "alias is known": client.find_alias("invoice-7") == made["aliased"],
+        "paused Celery task": states([client.find_alias(made["real_waiting"][0])]),
+        "follows a retry": states([made["retry"], made["after_retry"]]),
+    }
+    if date.today() < DELAYED_UNTIL:
+        found["delayed Celery task"] = states([client.find_alias(made["real_delayed"])])
+    for subject in ("handler:real.triple@celery", "handler:fails"):
+        client.resume(subject)
+    found |= look_at_0_5(client, made, notes)
+    added = [made["aliased"], made["after_retry"]]
+    until_finished(client, added, WITHIN_S)
+    found["were waiting"] = sorted({*found["were waiting"], *states(added)})
+    found["never ran"] += [key for key in added if key not in runs_in(notes)]
+    sys.path.insert(0, str(notes.parent))
+    result_of = import_module("capsule_app").app.AsyncResult
+    found["Celery results"] = [result_of(task_id).get(WITHIN_S) for task_id in made["real_waiting"]]
+    found["Celery chain"] = result_of(made["real_chain"]).get(WITHIN_S)
+    found["revoked Celery task ran"] = "999" in Path(f"{notes}.celery").read_text().split()
+    found["failed Celery task"] = result_of(made["real_dead"]).state
+    return found
+
+
+LOOKS = {
+    "0.1": look_at_0_1,
+    "0.2": look_at_0_2,
+    "0.3": look_at_0_3,
+    "0.4": look_at_0_4,
+    "0.5": look_at_0_5,
+    "0.6": look_at_0_6,
+}
 
 
 def runs_in(notes: Path) -> Counter[int]:

@@ -25,6 +25,7 @@ STORED_AT = {
     "0.3": Path("/tmp/quorate-capsule-3"),
     "0.4": Path("/tmp/quorate-capsule-4"),
     "0.5": Path("/tmp/quorate-capsule-5"),
+    "0.6": Path("/tmp/quorate-capsule-6"),
 }  # clusters remember their paths
 # Each cluster's longest delay and its idempotency key end one year after it was stored.
 YEAR_ENDS_AT = {
@@ -33,6 +34,7 @@ YEAR_ENDS_AT = {
     "0.3": datetime(2027, 12, 26, 23, 18, tzinfo=UTC),
     "0.4": datetime(2027, 12, 29, 23, 32, tzinfo=UTC),
     "0.5": datetime(2027, 12, 31, 10, 54, tzinfo=UTC),
+    "0.6": datetime(2028, 1, 2, 16, 38, tzinfo=UTC),
 }
 SINCE_0_3 = {"typed result": ["Parcel", 5, "Europe/Berlin"], "out of order": []}
 SINCE_0_4 = {
@@ -55,6 +57,18 @@ SINCE_0_5 = {
     "repaired job": ["", 3],
     "Celery workflows": [180, 12],
     "runs of on_dead": 1,
+}
+SINCE_0_6 = {
+    **SINCE_0_5,
+    "fan-out is known": datetime.now(UTC) < YEAR_ENDS_AT["0.6"],
+    "alias is known": True,
+    "paused Celery task": ["waiting"],
+    **({"delayed Celery task": ["delayed"]} if date.today() < DELAYED_UNTIL else {}),
+    "follows a retry": ["waiting"],
+    "Celery results": list(range(0, 60, 3)),
+    "Celery chain": 27,
+    "revoked Celery task ran": False,
+    "failed Celery task": "FAILURE",
 }
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
@@ -94,7 +108,7 @@ def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
 
 
 @pytest.mark.parametrize(
-    ("release", "added"), [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_4), ("0.5", SINCE_0_5)]
+    ("release", "added"), [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_4), ("0.5", SINCE_0_5), ("0.6", SINCE_0_6)]
 )
 def test_a_later_cluster_opens_whole(kafka_parts: None, release: str, added: dict) -> None:
     found = opened(release, STORED_AT[release])
