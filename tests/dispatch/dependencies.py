@@ -12,7 +12,7 @@ from unittest.mock import patch
 from quorate.cluster.node.dependencies import dead_hooks, links, losses, verdict
 from quorate.cluster.node.dispatch import dependents
 from quorate.cluster.node.dispatch.index.index import Index
-from quorate.cluster.node.topics import ledger_rebuild
+from quorate.cluster.node.recovery import ledger_rebuild
 from quorate.consensus import KeySet
 from quorate.executor import Retry
 from quorate.executor.internal_api import unpack_keys

@@ -9,7 +9,7 @@ from unittest.mock import patch
 from pyroaring import BitMap64
 
 from quorate.cluster.node.dependencies.losses import Loss, LossSearch
-from quorate.cluster.node.topics import ledger_rebuild
+from quorate.cluster.node.recovery import ledger_rebuild
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.formats.history_block import EndedRun
 from quorate.cluster.values.log.records import StoredRecord

@@ -108,8 +108,8 @@ def restore(
     must join with empty data directories.
     """
     from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
-    from quorate.cluster.node.topics.restore_marker import mark_restored
-    from quorate.cluster.node.topics.topics_owner import LEDGER_IDENTITY_VALUES
+    from quorate.cluster.node.recovery.restore_marker import mark_restored
+    from quorate.cluster.node.recovery.topics_owner import LEDGER_IDENTITY_VALUES
 
     with reporting_errors():
         target = data_dir / "ledger"

@@ -19,6 +19,7 @@ from quorate.cluster.node.monitoring.views import NodeViews
 from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
+from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.submitting.submits import Submits
@@ -26,7 +27,6 @@ from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
-from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade
 from quorate.consensus import KeyService
 

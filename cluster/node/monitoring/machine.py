@@ -17,9 +17,9 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.node.all_tables import new_tables
-from quorate.cluster.node.topics.restore_marker import is_takeover_strict
-from quorate.cluster.node.topics.takeover import takeover_refusal
-from quorate.cluster.node.topics.topics_owner import IDENTITY, has_issued_keys, host_if_loopback
+from quorate.cluster.node.recovery.restore_marker import is_takeover_strict
+from quorate.cluster.node.recovery.takeover import takeover_refusal
+from quorate.cluster.node.recovery.topics_owner import IDENTITY, has_issued_keys, host_if_loopback
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView

@@ -9,8 +9,8 @@ from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProducer
 from quorate.cluster.node.parts.local_parts import LocalParts
+from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.deletion_audit import DeletionAudit
-from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.upgrade import Upgrade
 from quorate.cluster.values.log.topics import all_topics, keyed_topics, owner_topic
 from quorate.consensus import SyncMode

@@ -1,1 +1,1 @@
-"""The Kafka topics: which cluster owns them, their settings and upgrades, and rebuilding a lost ledger from them."""
+"""The Kafka topics: their settings and upgrades, and noticing what Kafka has lost."""

@@ -18,7 +18,7 @@ from quorate.cluster.kafka.queries.record_keys import record_keys
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.node.dispatch.parked import blocked_keys
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
-from quorate.cluster.node.topics.lost_bursts import drop_lost_bursts
+from quorate.cluster.node.recovery.lost_bursts import drop_lost_bursts
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.legacy_topics import legacy_topics

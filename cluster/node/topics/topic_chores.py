@@ -16,12 +16,12 @@ from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.deletion_audit import DeletionAudit
 from quorate.cluster.node.topics.lost_dependencies import LostDependencies
 from quorate.cluster.node.topics.lost_orders import LostOrders
 from quorate.cluster.node.topics.topic_review import TopicReview
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
-from quorate.cluster.node.topics.topics_owner import TopicOwnership
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.log.topics import delay_group, delay_topics
 from quorate.cluster.watched_thread import WatchedThread

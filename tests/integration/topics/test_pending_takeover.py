@@ -11,7 +11,7 @@ from quorate import KeyService, NodeSettings, Unavailable
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.ordering.task_order import OrderTable
-from quorate.cluster.node.topics.topics_owner import IDENTITY, IDENTITY_BITS, TopicOwnership
+from quorate.cluster.node.recovery.topics_owner import IDENTITY, IDENTITY_BITS, TopicOwnership
 
 pytestmark = pytest.mark.integration
 

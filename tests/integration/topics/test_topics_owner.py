@@ -22,7 +22,7 @@ from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
-from quorate.cluster.node.topics.topics_owner import RUNNING_S
+from quorate.cluster.node.recovery.topics_owner import RUNNING_S
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic

@@ -22,7 +22,7 @@ LAYERS = (
     ("cluster/node/flow/", "cluster/node/results/"),
     ("cluster/node/partitions/", "cluster/node/queues/"),
     ("cluster/node/delays/",),
-    ("cluster/node/all_tables.py",),
+    ("cluster/node/all_tables.py", "cluster/node/recovery/"),
     ("cluster/node/task_status/", "cluster/node/topics/"),
     ("cluster/node/monitoring/",),
     ("cluster/node/api/",),
@@ -54,12 +54,12 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "ordering": "burst_closing burst_rebuild bursts key_list order_upkeep task_order",
     "partitions": "absences balance node_grants partitions_table",
     "queues": "queue_counts queue_messages unfinished_pages",
+    "recovery": "takeover",
     "results": "floors result_index",
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
     "submitting": "admission aliases call_check debounced_store known_handlers",
     "task_status": "claim_status counts reason_sentences unique_lookup",
-    "topics": "takeover",
 }
 CORES = (
     "cluster/values/",

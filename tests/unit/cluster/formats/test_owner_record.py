@@ -1,8 +1,8 @@
 import msgpack
 import pytest
 
-from quorate.cluster.node.topics.ledger_rebuild import covering_ranges
-from quorate.cluster.node.topics.takeover import takeover_refusal, token_of
+from quorate.cluster.node.recovery.ledger_rebuild import covering_ranges
+from quorate.cluster.node.recovery.takeover import takeover_refusal, token_of
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
 
 pytestmark = pytest.mark.unit

@@ -4,7 +4,7 @@ Each cluster has a random *identity*, which is stored in its ledger (`KeyService
 the addresses of its nodes to a Kafka topic, the *owner topic*, as the *owner record*. Its running nodes also send a
 heartbeat through Kafka, which shows other clusters that the topics are in use.
 
-If a starting node finds another identity in the owner record, `node/topics/takeover.py` tells two cases apart:
+If a starting node finds another identity in the owner record, `node/recovery/takeover.py` tells two cases apart:
 
 - Two clusters were given the same topic prefix. The node exits.
 - This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
@@ -27,10 +27,10 @@ from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.recovery.ledger_rebuild import LedgerRebuild
+from quorate.cluster.node.recovery.restore_marker import is_takeover_strict, remove_marker
+from quorate.cluster.node.recovery.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
-from quorate.cluster.node.topics.ledger_rebuild import LedgerRebuild
-from quorate.cluster.node.topics.restore_marker import is_takeover_strict, remove_marker
-from quorate.cluster.node.topics.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
 from quorate.cluster.values.log.topics import PARTITIONS, owner_topic, partitions_of, tasks_topic

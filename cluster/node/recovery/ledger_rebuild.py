@@ -33,8 +33,8 @@ from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.dependencies.links import Link, recorded_link
 from quorate.cluster.node.lifecycle.run_rules import ABANDONED
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
+from quorate.cluster.node.recovery.lost_bursts import rebuild_bursts
 from quorate.cluster.node.submitting.confirmed_store import store_links
-from quorate.cluster.node.topics.lost_bursts import rebuild_bursts
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.dependencies import highest_key
 from quorate.cluster.values.errors import RecordError
