@@ -27,6 +27,7 @@ VALUES_BYTES_MAX = 64 * 1024 * 1024
 CHUNK_RECORDS = 1_000  # a lookup reads a whole chunk, which takes tens of milliseconds
 CHUNK_BYTES = 2 * 1024 * 1024  # keeps that time short for large results
 EXPIRED_KEYS_MAX = 1 << 28  # at one bit each; further below the floor, every missing result counts as gone
+DISTANT_KEYS_MAX = 1 << 24  # this many keys are kept even there, because skipped keys make recent ones distant
 SLACK_MIN_S = 600.0  # see `slack_s`
 CHUNKS_PER_SLACK = 8  # a chunk expires as a whole, so its records may span at most `slack_s` divided by this
 
@@ -169,7 +170,8 @@ class ResultIndex:
                 self._close(stream)
         while self._closed and self.has_expired(self._closed[0].newest_ms, now_ms):
             self.floor = max(self.floor, heappop(self._closed).keys.max() + 1)
-        if (horizon := self.floor - EXPIRED_KEYS_MAX) > 0:
+        horizon = self.floor - EXPIRED_KEYS_MAX
+        if horizon > 0 and self._keys.range_cardinality(0, horizon) > DISTANT_KEYS_MAX:
             self.assume_gone_below(horizon)
             self._keys.remove_range(0, horizon)
 

@@ -142,3 +142,10 @@ def test_keys_far_below_the_floor_stay_gone_or_stored_when_their_bits_are_droppe
     seen.add(0, [(0, 0, 7, b"r"), (1, 0, 1 << 30, b"r"), (2, TTL_MS, 8, b"r")], TTL_MS, is_backlog=True)
     seen.expire(TTL_MS)
     assert seen.find([7, 8], TTL_MS) == {7: GONE, 8: Found(spans=(Span(0, 2, 3),))}
+
+
+def test_skipped_keys_do_not_make_the_none_of_an_earlier_key_look_expired() -> None:
+    index = ResultIndex(1.0)
+    index.add(0, [(0, 0, 5, b"old"), (1, 0, 10**9, b"new")], 0)
+    index.expire(2000)
+    assert [found.is_gone for found in index.find([5, 6], 2000).values()] == [True, False]
