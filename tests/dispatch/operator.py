@@ -19,9 +19,11 @@ from quorate.cluster.node.cancels.cancels_table import unwanted
 from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
 from quorate.cluster.node.dependencies.job_graph import all_dependents, packed_dependencies
 from quorate.cluster.node.dependencies.links import retry_link
+from quorate.cluster.node.dependencies.verdict import awaiting_retries
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.retries.retry_record import HEADROOM_BYTES
 from quorate.cluster.values.dependencies import IF_DEAD
+from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement, Verb, decode_dead, encode_settlement
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of, queue_of
@@ -97,7 +99,9 @@ class Operator:
             if world.scenario.discards:
                 keys = world.chance.sample(keys, min(len(keys), world.chance.choice((1, 3, 99))))
             for key in keys:
-                if world.scenario.discards and world.chance.random() < world.scenario.discards:
+                if world.scenario.discards and (
+                    world.chance.random() < world.scenario.discards or self._is_too_large(key, keys)
+                ):
                     self._discard(key)
                 else:
                     self._retry(key, keys)
@@ -128,6 +132,17 @@ class Operator:
         if world.chance.random() < 0.5:
             world.ledger.decide(operations.bind(*retry_link(key, UNUSED_KEY, world.wall_ms)))
         self._settle(key, Verb.DISCARD)
+
+    def _is_too_large(self, key: int, page: Collection[int]) -> bool:
+        """Return whether a node would refuse the retry, which grows with the keys of its dependencies' retries."""
+        world = self._world
+        envelope = decode_envelope(decode_dead(world.kafka.dead[key][1]).value)
+        envelope = awaiting_retries(envelope, world.invariants.dependencies.reads, self.dead_letters(), page)
+        try:
+            encode_envelope(retry_of_dead(envelope, key, world.wall_ms), headroom_bytes=HEADROOM_BYTES)
+        except RecordError:
+            return True
+        return False
 
     def _retry(self, key: int, page: Collection[int]) -> None:
         world, dead = self._world, decode_dead(self._world.kafka.dead[key][1])
