@@ -237,11 +237,12 @@ class KeyReads:
         """Return the address of the last known leader, which may have failed since, or `None` if there is none."""
         return self._started().replica.raft.library.leader()
 
-    def broadcast_status(self, status: bytes) -> None:
+    def broadcast_status(self, status: bytes, *, immediately: bool = False) -> None:
         """Set the status that this node sends to every peer about once per second, outside the Raft log.
 
         Args:
             status: Any bytes, at most 512 KiB. Peers read them with `peer_status`.
+            immediately: Also send it now.
 
         Raises:
             Refused: The status is too long.
@@ -252,7 +253,7 @@ class KeyReads:
             raise Refused(
                 f"the status is too long to broadcast: {len(status)} bytes, and the limit is {STATUS_BYTES_MAX}"
             )
-        self._started().replica.status = status
+        self._started().set_status(status, immediately=immediately)
 
     def peer_status(self) -> dict[str, tuple[float, bytes]]:
         """Return the last status of each peer, as a mapping from its address to `(age in seconds, status)`."""

@@ -30,9 +30,10 @@ from quorate.consensus.replica.leases import NOT_HELD
 from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX
 from quorate.consensus.replica.raft_thread import RaftThread
 from quorate.consensus.replica.wakeups import WakeupChains
-from quorate.consensus.storage.directory import lock_directory
+from quorate.consensus.storage.directory import lock_directory, shows_group
+from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode
-from quorate.consensus.transport.certificates import TlsFiles
+from quorate.consensus.transport.certificates import TlsFiles, tls_contexts
 from quorate.consensus.transport.resolver import split_address
 
 MEMBERSHIP_TIMEOUT_S = 15.0  # a new node must catch up, possibly from a snapshot, before it is added
@@ -150,8 +151,12 @@ class KeyService(KeyCalls, KeyReads):
         self._raft: RaftThread | None = None
         self._lock_file: IO[bytes] | None = None
 
-    def start(self) -> None:
+    def start(self, *, find_group: Callable[[], Sequence[str]] | None = None) -> None:
         """Open the data directory, listen for peers and start the Raft thread, without waiting for a quorum.
+
+        Args:
+            find_group: Called if the node could found a new group. If it returns the addresses of an existing group's
+                members, the node joins them instead, as with `joining`. Its exceptions are passed on.
 
         Raises:
             Refused: The service was started before, an address is invalid, or an address is not loopback and neither
@@ -162,13 +167,11 @@ class KeyService(KeyCalls, KeyReads):
         """
         if self._raft is not None:  # a restart would reuse `tables`, which still hold the state of the first run
             raise Refused(f"the key service of {self._listen} can be started only once: create a new KeyService")
-        for address in (self._listen, *self._peers):
-            _check_address(address, "cannot start the key service")
-        if self._tls is None and not self._insecure:
-            for address in (self._listen, *self._peers, self._bind or self._listen):
-                _check_loopback(address)
+        self._check_addresses()
         self._lock_file = lock_directory(self._directory)
         try:
+            if find_group is not None and not self._joining and not shows_group(DirectoryDisk(self._directory)):
+                self._join_if_found(find_group)
             self._raft = RaftThread(
                 self._listen,
                 self._peers,
@@ -189,6 +192,21 @@ class KeyService(KeyCalls, KeyReads):
         except BaseException:
             self._lock_file.close()
             raise
+
+    def _check_addresses(self) -> None:
+        for address in (self._listen, *self._peers):
+            _check_address(address, "cannot start the key service")
+        if self._tls is None and not self._insecure:
+            for address in (self._listen, *self._peers, self._bind or self._listen):
+                _check_loopback(address)
+
+    def _join_if_found(self, find_group: Callable[[], Sequence[str]]) -> None:
+        if self._tls is not None:
+            tls_contexts(self._tls, self._listen)  # reports unusable certificates before a search that may be slow
+        if members := find_group():
+            self._joining = True
+            self._peers = sorted({*self._peers, *members} - {self._listen})
+            self._check_addresses()
 
     def wait_ready(self, timeout_s: float = 30.0) -> None:
         """Wait until the group has a quorum and has opened a session for this node.

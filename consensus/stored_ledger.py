@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import itertools
 import os
 import secrets
 import shutil
@@ -18,8 +19,10 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
+from quorate.consensus import arguments
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.ledger.bindings import Binding
+from quorate.consensus.ledger.blocks import SAFE_KEYS_END, first_key_at
 from quorate.consensus.ledger.commands import Entry, decode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.table import Table
@@ -161,25 +164,34 @@ class StoredLedger:
             [written] = Path(folder).iterdir()
             written.replace(path)
 
-    def begin_anew(self, directory: Path, node: str) -> Path | None:
+    def begin_anew(self, directory: Path, node: str, *, first_key: int | None = None) -> Path | None:
         """Create a data directory from this copy, for a new group with a single member.
 
         The group gets a new identity, so it ignores nodes that still have the old group's data.
 
+        The old group may have issued keys after this copy was made, so the new one skips ahead. By default, its first
+        key is derived from the wall clock and grows by two million per second, so every restore gets other keys.
+
         Args:
             directory: The new data directory. An existing directory is renamed first.
             node: The `host:port` of the only member.
+            first_key: The first key to issue, if you know one above all that were ever issued.
 
         Returns:
             The new path of the existing directory, or `None` if there was none.
 
         Raises:
             DataDirectoryError: A running node uses the directory.
+            InvalidArgument: The first key is below `high_water`, or not below 2^53.
             OSError: The directory cannot be written.
         """
+        if first_key is None:
+            first_key = first_key_at(time.time(), self.high_water)
+        arguments.bounded("first_key", first_key, self.high_water, SAFE_KEYS_END - 1)
         moved = _move_away(directory) if directory.exists() else None
         directory.mkdir(parents=True)
         self._ledger.members.voters = (node,)
+        self._ledger.blocks.next_key = first_key
         with self._open_storage(directory, node, founders=(node,)) as storage:
             self._write(storage.snapshots, (node,))
             storage.store_founding(Founding(secrets.token_hex(8), (node,)))
@@ -249,7 +261,9 @@ class StoredLedger:
 
 def _move_away(directory: Path) -> Path:
     lock_directory(directory).close()
-    moved = directory.with_name(f"{directory.name}.before-{time.strftime('%Y%m%d-%H%M%S')}")
+    name = f"{directory.name}.before-{time.strftime('%Y%m%d-%H%M%S')}"
+    paths = (directory.with_name(f"{name}-{number}" if number else name) for number in itertools.count())
+    moved = next(path for path in paths if not path.exists())
     directory.rename(moved)
     return moved
 

@@ -58,12 +58,19 @@ class Housekeeping:
         self._topics = topics
         self._dead = dead
         self._chores = chores
+        self._has_resumed = False
         wake = self._context.limits.has_changed.set
         self._thread = WatchedThread("housekeeping", self._run, self._context.failed, wake, STOP_S)
         self.start = self._thread.start
         self.stop = self._thread.stop
 
+    def announce_resumed(self) -> None:
+        """Set `has_resumed` in the status, and send it immediately. Any thread may call this."""
+        self._has_resumed = True
+        self._context.limits.has_changed.set()
+
     def _run(self) -> None:
+        had_resumed = False
         while not self._thread.stopping.is_set():
             self._context.limits.has_changed.wait(STATUS_EVERY_S)
             self._context.limits.has_changed.clear()
@@ -73,7 +80,8 @@ class Housekeeping:
             self._context.limits.apply(self._context.executor)
             self._absent.update()
             status = self._status()
-            self._context.ledger.broadcast_status(encode_news(status))
+            self._context.ledger.broadcast_status(encode_news(status), immediately=status.has_resumed != had_resumed)
+            had_resumed = status.has_resumed
             self._backlog.count([status, *self._context.others.refresh()])
             for chore in self._chores:
                 chore()
@@ -104,6 +112,7 @@ class Housekeeping:
             delayed=self._topics.delayed,
             dead=self._dead.unsettled_count() or 0,
             has_waiters=self._flow.has_waiters,
+            has_resumed=self._has_resumed,
             older_than={release: self._context.others.older_than(release) for release in RELEASES},
             protocols=self._context.others.protocols,
             progress={

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TypeVar
 
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
@@ -18,6 +20,9 @@ from quorate.cluster.node.members.node_news import NodeNews, encode_news
 from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.parts.parts import Parts
+from quorate.cluster.node.recovery.founding import voters_to_join
+from quorate.cluster.node.recovery.markers import why_outdated
+from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
@@ -27,7 +32,7 @@ from quorate.executor.internal_api import needs_linux
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05
 MARKS_WITHIN_S = 3.0  # how long a shutdown waits for finished tasks to be marked, so that they do not run again
-KAFKA_TRIES = 3  # attempts to create the topics and check the ACLs
+KAFKA_TRIES = 3  # for each step of the start that needs Kafka
 HANDLERS_S = 300.0  # the timeout for the handlers' imports and start hooks, which may load a large model
 BUG_EXCEPTIONS = (
     ArithmeticError,
@@ -39,6 +44,8 @@ BUG_EXCEPTIONS = (
     TypeError,
     ValueError,
 )
+
+Value = TypeVar("Value")
 
 _log = logging.getLogger(__name__)
 
@@ -70,6 +77,7 @@ class Node(NodeApi):
         self._stop_once = threading.Lock()
         self._is_stopping = threading.Event()
         self._is_started = threading.Event()
+        self._is_kafka_prepared = False
         self._parts: Parts | None = None
         self._remote_leases = RemoteLeaseMarker(settings.data_dir)
         self._core = LocalParts(settings, self.why_not_ready, self.fail, outwaits_lease=self._remote_leases.is_set)
@@ -86,7 +94,9 @@ class Node(NodeApi):
         """
         core, settings = self._core, self._settings
         try:
-            core.ledger.start()
+            if evidence := why_outdated(settings.data_dir):
+                raise outdated_ledger(settings, evidence)
+            core.ledger.start(find_group=self._find_voters)
             core.ledger.broadcast_status(encode_news(NodeNews(name=settings.name, api=settings.api)))
             self._prepare_kafka()
             require_safe_topics(settings)
@@ -114,20 +124,33 @@ class Node(NodeApi):
                 self._parts.stop_producers()
             raise
 
+    def _find_voters(self) -> Sequence[str]:
+        self._prepare_kafka()  # first, because it explains a missing ACL
+        return self._with_kafka(partial(voters_to_join, self._settings))
+
     def _prepare_kafka(self) -> None:
-        """Create the topics and check the ACLs, with retries in case a broker goes down again in between."""
-        access, topics = self._settings.kafka_access, keyed_topics(self._settings.prefix)
-        voters = {*self._settings.peers, *(() if self._settings.join else [self._settings.listen])}
-        for tries_left in reversed(range(KAFKA_TRIES)):
-            await_kafka(access, topics[0])
+        if not self._is_kafka_prepared:
+            self._with_kafka(self._prepare_topics)
+            self._is_kafka_prepared = True
+
+    def _with_kafka(self, step: Callable[[], Value]) -> Value:
+        """Wait for Kafka and call `step`, with retries in case a broker goes down again in between."""
+        tries_left = KAFKA_TRIES
+        while True:
+            await_kafka(self._settings.kafka_access, keyed_topics(self._settings.prefix)[0])
             try:
-                ensure_topics(access, topics, nodes=len(voters))
-                require_rights(access, topics, all_groups(self._settings.prefix))
-                return
+                return step()
             except Unavailable as error:
-                if not tries_left:
+                if not (tries_left := tries_left - 1):
                     raise
                 _log.warning("kafka_went_away_again tries_left=%d why=%s", tries_left, error)
+
+    def _prepare_topics(self) -> None:
+        """Create the topics and check the ACLs."""
+        access, topics = self._settings.kafka_access, keyed_topics(self._settings.prefix)
+        voters = {*self._settings.peers, *(() if self._settings.join else [self._settings.listen])}
+        ensure_topics(access, topics, nodes=len(voters))
+        require_rights(access, topics, all_groups(self._settings.prefix))
 
     def _ensure_history(self) -> None:
         """Create the history topic. A failure is only logged, because tasks can run without it."""

@@ -16,6 +16,20 @@ from quorate.consensus.ledger.sessions import Sessions
 FIRST_KEY = 1
 KEYS_END = 1 << 63
 RESERVE_KEYS_MAX = 1 << 20
+SAFE_KEYS_END = 1 << 53  # JavaScript and many JSON parsers round larger integers
+CLOCK_EPOCH_S = 1_735_689_600  # 2025-01-01
+CLOCK_KEYS_PER_S = 2_000_000  # reaches `SAFE_KEYS_END` in 2167
+OVERTAKEN_CLOCK_SKIP = 1 << 40
+
+
+def first_key_at(now_s: float, high_water: int) -> int:
+    """Return the first key of a ledger that is restored at this Unix time.
+
+    A fixed distance from `high_water` would issue the same keys after two restores of one backup. It is used only if
+    the clock is evidently wrong, or keys were reserved faster than it advances.
+    """
+    by_clock = int((now_s - CLOCK_EPOCH_S) * CLOCK_KEYS_PER_S)
+    return by_clock if by_clock > high_water else high_water + OVERTAKEN_CLOCK_SKIP
 
 
 class Blocks:

@@ -148,6 +148,13 @@ class RaftThread:
         self._messages.put(peer, data)
         self._wake()
 
+    def set_status(self, status: bytes, *, immediately: bool) -> None:
+        """Set the application's status in the pings. Any thread may call this."""
+        self.replica.status = status
+        if immediately:
+            self.replica.ping_soon()
+            self._wake()
+
     @contextlib.contextmanager
     def batched(self) -> Iterator[None]:
         """Wake the Raft thread only at the end of the block, for all that the calling thread queues inside it."""

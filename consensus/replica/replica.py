@@ -102,6 +102,10 @@ class Replica:
         """Resend the entry of the earlier call `call_id`, whose outcome is unknown. `call` receives the answer."""
         self.calls.repeat(call_id, call, self._clock())
 
+    def ping_soon(self) -> None:
+        """Ping the peers in the next tick. Any thread may call this."""
+        self._ping_at = float("-inf")
+
     def step(self, wait_s: float) -> None:
         """Run one tick, waiting at most `wait_s` for a message."""
         now = self._clock()

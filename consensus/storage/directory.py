@@ -135,6 +135,11 @@ def lock_directory(path: Path) -> IO[bytes]:
     return lock
 
 
+def shows_group(disk: Disk) -> bool:
+    """Return whether the file names alone prove that this node has belonged to a group."""
+    return any(name == FOUNDING_NAME or is_snapshot(name) for name in disk.names())
+
+
 def open_storage(
     disk: Disk,
     *,

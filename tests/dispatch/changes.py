@@ -36,7 +36,13 @@ class Changes:
             self._world.nodes[name] = Node(self._world, name, is_voter=is_voter, is_special=is_special)
 
     def restore(self, _: Node) -> None:
-        self._world.restores.begin()
+        self._world.restores.begin(self._world.restores.restore)
+
+    def roll_back(self, _: Node) -> None:
+        self._world.restores.begin(self._world.restores.roll_back)
+
+    def roll_back_unnoticed(self, _: Node) -> None:
+        self._world.restores.begin(self._world.restores.roll_back_unnoticed)
 
     def limit(self, node: Node) -> None:
         """Lower the node's share of a limit on PLAIN for a while."""

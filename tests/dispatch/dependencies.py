@@ -99,6 +99,7 @@ def jobs(seed: int, *, is_restored: bool | None = None) -> Scenario:
         cache_bytes=chance.choice((0, 8 << 20)),
         lag_s=chance.choice((0.002, 0.02, 0.15)),
         handlers={PLAIN: {"retry": retry, "on_dead": chance.choice((ONCE, ""))}, ONCE: {"retry": retry}},
+        key_holders=[(PLAIN, 4)] * is_restored,
         retries_dead=True,
         discards=chance.choice((0.001, 0.3)),
     )

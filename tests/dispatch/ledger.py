@@ -62,9 +62,9 @@ class Ledger:
         for entry in entries:
             self.machine.apply(entry, 1)
 
-    def restore(self, share: float) -> None:
-        """Keep only this share of the log, and the leader's two first entries. The sessions in it end."""
-        self._load(self.entries[: max(2, int(share * len(self.entries)))])
+    def restore(self, kept: int) -> None:
+        """Keep only so many entries, but at least the leader's first two. The sessions in them end."""
+        self._load(self.entries[: max(2, kept)])
         self._sessions = {}
         self.renewed_s = {number: 0.0 for number, each in self.machine.sessions.items() if each.open and number > 1}
         for session in list(self.renewed_s):

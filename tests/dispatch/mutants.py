@@ -30,6 +30,7 @@ from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS
 from tests.dispatch.dependencies import DEPENDENCY_MUTANTS
 from tests.dispatch.handing_on import HAND_ON_MUTANTS
 from tests.dispatch.kafka import Scanner
+from tests.dispatch.key_holders import KEY_MUTANTS
 from tests.dispatch.lifecycle_mutants import LIFECYCLE_MUTANTS
 from tests.dispatch.limit_mutants import LIMIT_MUTANTS
 from tests.dispatch.limit_pausing import PAUSING_MUTANTS
@@ -190,4 +191,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
     ),
 }
 MUTANTS |= PROGRESS_MUTANTS | DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS | GATHERING_MUTANTS
-MUTANTS |= DEPENDENCY_MUTANTS | HAND_ON_MUTANTS
+MUTANTS |= DEPENDENCY_MUTANTS | HAND_ON_MUTANTS | KEY_MUTANTS

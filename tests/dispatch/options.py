@@ -14,6 +14,7 @@ from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
 from tests.dispatch.dependencies import jobs, with_dependencies
+from tests.dispatch.key_holders import holding
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
 from tests.dispatch.quotas import crowded, quotas
 from tests.dispatch.scenario import (
@@ -285,6 +286,8 @@ def any_scenario(seed: int) -> Scenario:
     shape = shapes[seed % len(shapes)]
     if shape in (combined, ambushed) and seed // len(shapes) % 3 == 2:
         return jobs(seed)
+    if shape is bystander and seed // len(shapes) % 2:
+        return holding(seed)
     if shape is cancelling and seed // len(shapes) % 2:
         return cancelling_while_cut(seed) if seed % 3 else cancelling_at_takeover(seed)
     return (

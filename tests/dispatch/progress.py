@@ -21,7 +21,17 @@ from quorate.consensus import ClaimState
 from quorate.executor import Guarantee
 from tests.dispatch.invariants import Violation
 from tests.dispatch.quota_facts import PER_TENANT, QuotaFacts
-from tests.dispatch.scenario import CLUSTER_FAULTS, FAULTS, GARBAGE, ONE_WAY_CUTS, PLAIN, RENAMED, SPECIAL, Submit
+from tests.dispatch.scenario import (
+    CLUSTER_FAULTS,
+    FAULTS,
+    GARBAGE,
+    ONE_WAY_CUTS,
+    PLAIN,
+    RECOVERIES,
+    RENAMED,
+    SPECIAL,
+    Submit,
+)
 
 if TYPE_CHECKING:
     from tests.dispatch.node import Node
@@ -31,7 +41,7 @@ IDLE_S = REASON_LAG_S = 2.0
 LEDGER_DELAYS = 6  # added to both, for the steps of a claim, a permit and a handover
 RECENT_S = 0.3  # a node that has started a call this recently is not idle
 BACK_OFF_S, GAUGES_S = 10.0, 5.0  # how late an executor may notice that its workers can start, or that memory is free
-TOPOLOGY = (*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restart", "join", "drain", "restore")
+TOPOLOGY = (*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restart", "join", "drain", *RECOVERIES)
 
 
 class Progress:

@@ -1,20 +1,27 @@
-"""The restore of the ledger from a backup, with the real `LedgerRebuild`, and each node's search for lost dependencies."""
+"""Restores and rollbacks of the ledger, with the real recovery, and each node's search for lost dependencies."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future
+from functools import partial
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from pyroaring import BitMap64
 
 from quorate.cluster.node.dependencies.losses import Loss, LossSearch
-from quorate.cluster.node.recovery import ledger_rebuild
+from quorate.cluster.node.recovery import ledger_rebuild, rollback
+from quorate.cluster.node.recovery.key_ceiling import ceiling_for
+from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.formats.history_block import EndedRun
+from quorate.cluster.values.formats.ledger_progress import LedgerProgress
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.log.topics import results_topic
 from quorate.consensus import Outcome, operations
+from tests.dispatch.invariants import Violation
 from tests.dispatch.kafka import PREFIX
 
 if TYPE_CHECKING:
@@ -23,6 +30,7 @@ if TYPE_CHECKING:
 
 DOWN_S = 3.0  # every request of the stopped nodes has arrived by then
 SEARCH_S = 0.5
+REPORT_S = 1.0
 
 
 class Restores:
@@ -34,21 +42,59 @@ class Restores:
         self.former: dict[int, Outcome] = {}
         self.lost: set[int] = set()
         self.lost_below = 0
+        self.count = 0
+        self.gate = KeyGate()
+        self.gate.is_confirmed.set()
+        self._ceiling, self._reported, self._report_s = 0, LedgerProgress(), 0.0  # the first two are in Kafka
 
-    def begin(self) -> None:
-        """Stop all nodes, and restore a backup of any age."""
+    def report(self) -> None:
+        """Store the progress and the key ceiling in Kafka, about once a second."""
+        world = self._world
+        if world.now >= self._report_s and not world.kafka.is_down:
+            self._reported, self._report_s = rollback.progress_of(LedgerCalls(world)), world.now + REPORT_S
+            self._ceiling = max(self._ceiling, ceiling_for(self._reported.high_water))
+            self.gate.raise_ceiling(self._ceiling)
+
+    def begin(self, recover: Callable[[], None]) -> None:
+        """Stop all nodes, and then call one of the next three methods."""
         world = self._world
         self.is_stopped = True
         for node in world.living():
             world.changes.crash(node)
-        world.after(DOWN_S, self._restore)
+        world.after(DOWN_S, partial(self._recover, recover))
 
-    def _restore(self) -> None:
-        world, executed = self._world, self._world.ledger.machine.executed
-        self.former = {key: outcome for key in world.submits if (outcome := executed.outcome(key))}
-        world.ledger.restore(share=world.chance.choice((0.0, world.chance.random())))
+    def restore(self) -> None:
+        """Restore a backup of any age, or start with no ledger."""
+        world = self._world
+        world.ledger.restore(int(world.chance.choice((0.0, world.chance.random())) * len(world.ledger.entries)))
+        self._rebuild()
+
+    def roll_back(self) -> None:
+        """Put back a copy from before the last report, and restore it when the nodes refuse it."""
+        self._world.ledger.restore(kept := self._world.chance.randrange(max(1, self._reported.entry)))
+        try:
+            rollback.resume(LedgerCalls(self._world, kept), self._reported, self._ceiling, has_running_voter=False)
+        except rollback.OutdatedLedger:
+            self._world.invariants.checks["rollback refused"] += 1
+            self._rebuild()
+        else:
+            raise Violation(f"rollback not noticed: from {self._reported} to entry {kept}")
+
+    def roll_back_unnoticed(self) -> None:
+        """Put back a copy from after the last report."""
+        self._world.ledger.restore(self._world.chance.randint(self._reported.entry, len(self._world.ledger.entries)))
+
+    def _rebuild(self) -> None:
         with patch.object(ledger_rebuild, "rebuild_bursts"):
-            self.lost_below = _Rebuild(world).run(world.wall_ms, 0).below
+            self.lost_below = _Rebuild(self._world).run(self._world.wall_ms, 0, self._ceiling).below
+        self._reported = rollback.progress_of(LedgerCalls(self._world))
+
+    def _recover(self, recover: Callable[[], None]) -> None:
+        world, executed = self._world, self._world.ledger.machine.executed
+        self.former |= {key: outcome for key in world.submits if (outcome := executed.outcome(key))}
+        recover()
+        rollback.resume(LedgerCalls(world), self._reported, self._ceiling, has_running_voter=False)
+        self.count += 1
         survivors = world.kafka.unfinished_keys()
         self.lost = {key for key in self.former if key not in survivors and key not in world.ledger.machine.executed}
         world.trace(f"the ledger is restored, without the outcomes of {self.lost}")
@@ -61,7 +107,7 @@ class _Rebuild(ledger_rebuild.LedgerRebuild):
 
     def __init__(self, world: World) -> None:
         self._world = world
-        super().__init__("", PREFIX, _LedgerCalls(world), world.ledger.orders)
+        super().__init__("", PREFIX, LedgerCalls(world), world.ledger.orders)
 
     def newest_key(self) -> int:
         return max(self._world.submits)
@@ -82,17 +128,27 @@ class _Rebuild(ledger_rebuild.LedgerRebuild):
             yield StoredRecord(0, 0, 0, encode_key(key), value)
 
 
-class _LedgerCalls:
-    """The calls of `KeyService` that a rebuild makes, answered by the leader."""
+class LedgerCalls:
+    """The calls of `KeyService` that a recovery makes, answered by the leader. `entry` overrides its entry number."""
 
-    def __init__(self, world: World) -> None:
-        self._ledger = world.ledger
+    def __init__(self, world: World, entry: int | None = None) -> None:
+        self._ledger, self._entry = world.ledger, len(world.ledger.entries) if entry is None else entry
+
+    def statistics(self) -> SimpleNamespace:
+        executed = len(self._ledger.machine.executed)
+        return SimpleNamespace(last_applied=self._entry, high_water=self.high_water(), executed_count=executed)
 
     def high_water(self) -> int:
         return self._ledger.machine.blocks.next_key
 
-    def reserve(self, count: int) -> None:
-        self._ledger.append(operations.reserve(count).command(1))
+    def reserve(self, count: int, timeout_s: float = 0.0) -> range:
+        operation = operations.reserve(count)
+        return operation.read(*self._ledger.append(operation.command(1)))
+
+    def reserve_future(self, count: int) -> Future[range]:
+        future = Future[range]()
+        future.set_result(self.reserve(count))
+        return future
 
     def execute(self, keys: Sequence[int], outcome: Outcome) -> None:
         self._ledger.append(operations.execute(keys, outcome).command(1))

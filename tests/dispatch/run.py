@@ -17,6 +17,7 @@ from quorate.cluster.node.dispatch.loans import lender
 from quorate.cluster.node.flow import flow_thread, tasks_in_flight
 from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep
+from quorate.cluster.node.recovery import key_ceiling
 from tests.dispatch import recovery
 from tests.dispatch.invariants import Violation
 from tests.dispatch.mutants import MUTANTS
@@ -43,6 +44,7 @@ THRESHOLDS = (
     (run_rules, "CHECK_FOR_S", 2.5),
     (order_upkeep, "SKIP_AFTER_S", 1.0),
     (bursts, "ABANDONED_AFTER_MS", 2000),
+    (key_ceiling, "CEILING_STEP", 200),
 )
 
 

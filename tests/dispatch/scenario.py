@@ -23,6 +23,7 @@ TENANT_LIMIT = 2
 OUTAGE_S = 2.0
 FAULTS = ("crash", "cut", "pause")  # of one node
 ONE_WAY_CUTS = ("mute", "deafen")
+RECOVERIES = ("restore", "roll_back", "roll_back_unnoticed")
 CLUSTER_FAULTS = ("crash_all", "crash_leader", "crash_broker")
 
 
@@ -124,6 +125,7 @@ class Scenario:
     absences_s: Sequence[float] = (1.0, 3.0, 4.5, 8.0)  # of a cut or pause; 4.5 s outlast a lease, and 8 s a session
     cancel_timeout_s: float = 0.0  # how long a caller repeats a cancellation whose answer is "unsure"
     has_duplicate_due_tasks: bool = False  # whether both an evicted owner and the new one receive a due task
+    key_holders: Sequence[tuple[str, int]] = ()  # the handler and the block size of each client that reserves keys
     remote: Collection[str] = ()
     retries_dead: bool = False
     discards: float = 0.0  # if not 0, dead tasks are settled one by one in any order, and this share is discarded
@@ -143,7 +145,7 @@ class Scenario:
     @property
     def has_only_poison(self) -> bool:
         """Whether nodes die only of poison tasks, so that no harmless task may be blamed."""
-        return not self.fault_step and not self._has(*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restore")
+        return not self.fault_step and not self._has(*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, *RECOVERIES)
 
     @property
     def is_connected(self) -> bool:

@@ -15,6 +15,7 @@ from tests.dispatch import (
     clock_steps,
     debouncing_scenarios,
     dependencies,
+    key_holders,
     limit_pausing,
     limits,
     options,
@@ -138,6 +139,13 @@ def test_every_dependent_ends_when_jobs_are_repaired_cancelled_or_restored(first
         "ledger restored",
         "lost dependency",
     )
+    assert first_seed or [case for case in cases if not any(result.checks[case] for result in results)] == []
+
+
+def test_two_tasks_never_share_a_key_through_restores_and_rollbacks(first_seed: int) -> None:
+    results = [play(key_holders.holding(first_seed + seed)) for seed in range(8)]
+    assert {result.seed: result.why for result in results if not result.clean} == {}
+    cases = ("key outlived its ledger", "rollback refused")
     assert first_seed or [case for case in cases if not any(result.checks[case] for result in results)] == []
 
 

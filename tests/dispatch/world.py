@@ -34,6 +34,7 @@ from tests.dispatch.changes import Changes
 from tests.dispatch.debouncing import Debouncing
 from tests.dispatch.invariants import Invariants, Violation
 from tests.dispatch.kafka import TOPIC, Kafka
+from tests.dispatch.key_holders import KeyHolder
 from tests.dispatch.ledger import Ledger
 from tests.dispatch.node import Node
 from tests.dispatch.operator import Operator
@@ -71,6 +72,7 @@ class World:
         self.suspended: Node | None = None  # the node that was paused in the middle of a turn
         self._last_submit_s = 0.0
         self.submits: dict[int, Submit] = {}
+        self.held_keys: dict[int, int] = {}  # for each key that a client has reserved, the recoveries before that
         self.handlers = scenario.declarations()
         self.down: set[str] = set()  # the handlers whose calls all fail
         self.rules = OperatorRules(paused={BLOCKED, PURGED}, tenants={LIMITED: TENANT_LIMIT})
@@ -180,14 +182,17 @@ class World:
             self.changes.start(f"n{number}", is_voter=is_voter, is_special=number == scenario.nodes - 1)
         for submit in scenario.submits:
             self.add(submit)
+        for holder in scenario.key_holders:
+            self._last_submit_s = max(self._last_submit_s, KeyHolder(self, *holder).until_s)
         self.debouncing.begin()
         self._lead()
         for change in scenario.changes:
             self.at(change.at_s, partial(self._change, change))
 
-    def add(self, submit: Submit) -> int:
+    def add(self, submit: Submit, key: int = 0) -> int:
         """Schedule the submit of a new task, and return its key."""
-        key = len(self.submits) + 1
+        if (key := key or len(self.submits) + 1) in self.submits:
+            raise Violation(f"shared key: {key} belongs to two tasks")
         self.submits[key], store = submit, self._store_of(key, submit)
         for copy in range(submit.records):
             at_s = submit.at_s + submit.delay_s + copy * self.jitter(self.chance.choice((0.0, submit.repeat_s)))
@@ -260,6 +265,7 @@ class World:
         self.progress.look()
         if not self.restores.is_stopped:
             self.operator.look()
+            self.restores.report()
         self.debouncing.lead()
         for command in self._order_upkeep.poll(self.now):
             self.ledger.append(command)

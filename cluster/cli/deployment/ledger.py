@@ -108,7 +108,8 @@ def restore(
     must join with empty data directories.
     """
     from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
-    from quorate.cluster.node.recovery.restore_marker import mark_restored
+    from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP
+    from quorate.cluster.node.recovery.markers import mark_restored
     from quorate.cluster.node.recovery.topics_owner import LEDGER_IDENTITY_VALUES
 
     with reporting_errors():
@@ -122,11 +123,12 @@ def restore(
         if not is_confirmed:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
         # The ledger stores the cluster's identity under reserved unique values. Without them, the restored node takes
-        # over the Kafka topics as a new cluster would, and so issues only keys above those that are already in Kafka.
+        # over the Kafka topics as a new cluster would, and so issues only keys above the key ceiling.
         for value in LEDGER_IDENTITY_VALUES:
             stored.unbind(value)
         try:
-            moved = stored.begin_anew(target, listen)  # returns where it moved the previous ledger, if any
+            # The node skips to the ceiling by itself. This step is for one that may not use the owner topic.
+            moved = stored.begin_anew(target, listen, first_key=stored.high_water + CEILING_STEP)
             mark_restored(data_dir)
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None

@@ -5,7 +5,8 @@ topic*, which records which cluster uses the prefix, and the consumer group has 
 
 The metadata is a list with one *entry* per running node, of the form `ID:BEAT`. Every second, a node reads the list,
 gives its own entry a new random `BEAT`, and commits the list again. It leaves out the entries that it has not seen
-change for `SILENCE_S`, so no clocks are compared. A node that stops removes its own entry.
+change for `SILENCE_S`, so no clocks are compared. A node that stops removes its own entry. One more word has
+the ledger's progress (`ledger_progress.py`), and stays when all nodes have stopped.
 
 Concurrent commits can undo each other's change. The next heartbeat repairs that. If a removal is undone, a cluster that
 wants to take over merely has to wait for `SILENCE_S`.
@@ -17,6 +18,7 @@ import logging
 import secrets
 import time
 import zlib
+from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import partial
 
@@ -27,6 +29,7 @@ from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, raise_partition_errors
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.formats.ledger_progress import WORD_PREFIX, LedgerProgress, progress_in, progress_word
 from quorate.cluster.values.log.topics import owner_topic, tasks_topic
 from quorate.cluster.watched_thread import Failed, WatchedThread
 
@@ -61,6 +64,19 @@ class Heartbeat:
         # The topic whose offset is committed. If ACLs forbid the owner topic, the caller sets this to the task topic.
         self.topic = self._group
         self.offset = 0  # the caller sets this to the end of the owner topic, so that monitoring shows no lag
+        self._cluster = ""
+        self._progress: Callable[[], LedgerProgress] | None = None
+
+    def report_progress(self, cluster: str, progress: Callable[[], LedgerProgress]) -> None:
+        """Include the result of `progress` in every further heartbeat."""
+        self._cluster = cluster
+        self._progress = progress
+
+    def reported_progress(self, cluster: str) -> LedgerProgress:
+        """Return the latest progress that a node of this cluster has reported. Raises `Unavailable`."""
+        with reading(f"the heartbeats in group {self._group}"), self.client.use(SILENCE_S) as client:
+            _, _, progress_words = _read(client, [self.topic], SILENCE_S)
+        return progress_in(progress_words, cluster)
 
     def _run(self) -> None:
         with closing(self.client):
@@ -83,11 +99,14 @@ class Heartbeat:
 
     def _commit(self, client: Consumer, own: list[str]) -> None:
         """Commit `own`, which is this node's entry or nothing, with the other nodes' entries that changed recently."""
-        offset, entries = _read(client, [self.topic], REQUEST_TIMEOUT_S)
+        progress = None if self._progress is None else self._progress()
+        offset, entries, progress_words = _read(client, [self.topic], REQUEST_TIMEOUT_S)
+        if progress is not None:
+            progress_words = [progress_word(self._cluster, progress.merged(progress_in(progress_words, self._cluster)))]
         now = time.monotonic()
         self._first_seen = {one: self._first_seen.get(one, now) for one in entries if not one.startswith(self._id)}
         others = [entry for entry, seen in self._first_seen.items() if now - seen < SILENCE_S]
-        metadata = " ".join([*own, *others][:ENTRIES_MAX])
+        metadata = " ".join([*progress_words, *own, *others][:ENTRIES_MAX])
         commit = TopicPartition(self.topic, PARTITION, max(offset, self.offset), metadata)
         raise_partition_errors(client.commit(offsets=[commit], asynchronous=False))
 
@@ -104,7 +123,7 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
     topic = owner_topic(prefix)
     topics = [topic, tasks_topic(prefix)]  # a node that may not use the owner topic commits to the task topic
     with closing(_client(kafka, topic)) as client, reading(f"the heartbeats in group {topic}"):
-        _, entries = _read(client, topics, within_s)
+        _, entries, _ = _read(client, topics, within_s)
         started_at = changed_at = read_at = time.monotonic()
         while entries and read_at - changed_at < SILENCE_S:
             has_changed = changed_at > started_at
@@ -112,7 +131,7 @@ def has_heartbeat(kafka: KafkaAccess | str, prefix: str, within_s: float) -> boo
                 return True
             time.sleep(POLL_S)
             before, read_at = entries, time.monotonic()
-            _, entries = _read(client, topics, REQUEST_TIMEOUT_S)
+            _, entries, _ = _read(client, topics, REQUEST_TIMEOUT_S)
             if entries != before:
                 changed_at = time.monotonic()
     return False
@@ -126,9 +145,11 @@ def _client(kafka: KafkaAccess | str, group: str) -> Consumer:
     return new_consumer(kafka, group, own)
 
 
-def _read(client: Consumer, topics: list[str], timeout_s: float) -> tuple[int, list[str]]:
-    """Return the offset of the first topic, and the entries of all."""
+def _read(client: Consumer, topics: list[str], timeout_s: float) -> tuple[int, list[str], list[str]]:
+    """Return the offset of the first topic, and the entries and progress words of all."""
     client.poll(0)  # discards the connection errors that would otherwise pile up
     found = committed_offsets(client, [TopicPartition(topic, PARTITION) for topic in topics], timeout_s)
     raise_partition_errors(found)
-    return found[0].offset, sorted(entry for part in found for entry in (part.metadata or "").split())
+    words = {word for part in found for word in (part.metadata or "").split()}
+    progress_words = {word for word in words if word.startswith(WORD_PREFIX)}
+    return found[0].offset, sorted(words - progress_words), sorted(progress_words)

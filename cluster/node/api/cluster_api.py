@@ -101,7 +101,9 @@ class ClusterApi:
         # A restored cluster must take over its Kafka topics first, because a new voter would prevent the takeover.
         self._components.topic_ownership.await_takeover(timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
-        return self._components.changes.change_members(self._components.ledger.add_member, node, left_s)
+        voters = self._components.changes.change_members(self._components.ledger.add_member, node, left_s)
+        self._components.topic_ownership.await_recorded(node, (deadline - time.monotonic()) / 2)
+        return voters
 
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
         """Remove a voter from the Raft group. Safe to repeat.

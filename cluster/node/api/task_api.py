@@ -30,7 +30,7 @@ class TaskApi:
             One result per task, in order. A task that was rejected or not stored has the error in its result.
 
         Raises:
-            Unavailable: New keys were needed, and no quorum responded in time.
+            Unavailable: The node does not own its topics yet, or new keys could not be reserved in time.
         """
         return self._components.submits.submit(tasks, timeout_s=timeout_s)
 
@@ -59,7 +59,11 @@ class TaskApi:
 
         Returns:
             One status per key, in order.
+
+        Raises:
+            Unavailable: The node is starting, and cannot yet tell whether a key was issued.
         """
+        timeout_s = self._components.topic_ownership.await_keys(keys, timeout_s)
         return self._components.tasks.status(keys, with_result=with_result, timeout_s=timeout_s)
 
     def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
@@ -161,6 +165,7 @@ class TaskApi:
         Raises:
             Unavailable: No quorum responded in time.
         """
+        timeout_s = self._components.topic_ownership.await_keys(keys, timeout_s)
         return self._components.cancels.cancel(keys, is_forced=is_forced, timeout_s=timeout_s)
 
     def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:

@@ -55,6 +55,7 @@ class NodeNews:
         delayed: The number of delayed tasks in the cluster. Only the leader reports this.
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
+        has_resumed: Whether the node has made sure that the ledger issues no key again; see `rollback.py`.
         older_than: The results of `OtherNodes.older_than`, for the releases that the node knows. Non-voting nodes
             before version 0.6 rely on them.
         protocols: The link protocol of each other open session, where known. It is None before version 0.6.
@@ -77,6 +78,7 @@ class NodeNews:
     delayed: int | None = None
     dead: int = 0
     has_waiters: bool = False
+    has_resumed: bool = False
     older_than: Mapping[str, Sequence[str]] = field(default_factory=dict)
     protocols: Mapping[int, int] | None = None
 
@@ -88,6 +90,7 @@ def encode_news(news: NodeNews) -> bytes:
         "name": news.name,
         "api": news.api,
         "waiters": news.has_waiters,
+        "resumed": news.has_resumed,
         **{name: news.older_than.get(release) for release, (_, name) in RELEASES.items()},
         "protocols": None if news.protocols is None else list(news.protocols.items()),
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
@@ -200,6 +203,7 @@ def decode_news(status: bytes) -> NodeNews:
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
+            has_resumed=bool(data.get("resumed")),
             older_than={
                 release: tuple(map(str, data[name]))
                 for release, (_, name) in RELEASES.items()

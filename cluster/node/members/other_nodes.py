@@ -37,6 +37,11 @@ class OtherNodes:
         statuses = self._ledger.peer_status().values()
         return [decode_news(status) for age_s, status in statuses if age_s < STATUS_EXPIRES_S]
 
+    def has_resumed_voter(self) -> bool:
+        """Return whether the last status of any other voter says `has_resumed`."""
+        statuses, voters = self._ledger.peer_status(), self._ledger.members()
+        return any(decode_news(status).has_resumed for peer, (_, status) in statuses.items() if peer in voters)
+
     def directory(self) -> HandlerDirectory:
         """Return the other nodes' handlers, as of the last `refresh`."""
         return self._directory

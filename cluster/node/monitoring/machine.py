@@ -17,9 +17,11 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.node.all_tables import new_tables
-from quorate.cluster.node.recovery.restore_marker import is_takeover_strict
-from quorate.cluster.node.recovery.takeover import takeover_refusal
-from quorate.cluster.node.recovery.topics_owner import IDENTITY, has_issued_keys, host_if_loopback
+from quorate.cluster.node.recovery.markers import is_restored, why_outdated
+from quorate.cluster.node.recovery.owner_upkeep import host_if_loopback
+from quorate.cluster.node.recovery.rollback import outdated_ledger
+from quorate.cluster.node.recovery.takeover import is_minority, takeover_refusal
+from quorate.cluster.node.recovery.topics_owner import IDENTITY, has_issued_keys
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
@@ -96,6 +98,8 @@ def ownership_error(settings: NodeSettings) -> str:
 
     This is the read-only version of the check in `topics_owner.py`.
     """
+    if evidence := why_outdated(settings.data_dir):
+        return str(outdated_ledger(settings, evidence))
     topic = TopicOwner(settings.kafka_access, settings.prefix)
     owner, ledger = topic.read(create=False), _stored_ledger(settings.data_dir / "ledger")
     members = {settings.listen, *settings.peers} if ledger is None else set(ledger.members)
@@ -114,8 +118,10 @@ def ownership_error(settings: NodeSettings) -> str:
         return ""
     # A ledger that cannot be read here may be the owner's, and a non-voting node waits for the voters.
     is_certain = settings.listen in members if ledger is not None else not (settings.data_dir / "ledger").exists()
-    is_strict, host = is_certain and is_takeover_strict(settings), host_if_loopback(members)
-    return takeover_refusal(settings.prefix, owner, members, host, settings.take_over_topics, is_strict=is_strict)
+    is_certain &= not (ledger is None and owner is not None and is_minority(owner, members))  # it would join instead
+    facts = settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics
+    may_be_restored = not is_certain or is_restored(settings.data_dir)
+    return takeover_refusal(*facts, is_strict=settings.strict_takeover, is_restored=may_be_restored)
 
 
 def _stored_ledger(directory: Path) -> StoredLedger | None:

@@ -89,7 +89,7 @@ class ApiParts:
             core.reports,
             self.delay_lookup,
             waiters=waiters,
-            loss=lambda: kafka.ownership.loss,  # describes an earlier ledger that was lost, if any
+            loss=lambda: kafka.ownership.gate.loss,  # describes an earlier ledger that was lost, if any
         )
         backlog = BacklogTracker(core, submits, partition_count=lambda: scanner.task_partitions)
         local_tasks = LocalTasks(settings.name, prefix, flow, executor)
@@ -100,7 +100,7 @@ class ApiParts:
         self.components = ApiComponents(
             ledger=ledger,
             ledger_directory=LedgerDirectory(
-                settings.data_dir / "ledger", settings.listen, ledger.leader, kafka.ownership.is_owned.is_set
+                settings.data_dir / "ledger", settings.listen, ledger.leader, kafka.ownership.gate.is_owned.is_set
             ),
             topic_ownership=kafka.ownership,
             submits=submits,
@@ -132,7 +132,7 @@ class ApiParts:
                 counted=parts_with_counters,
                 drain=running.drain,
                 problems=lambda: [*kafka.watch.problems.current(), *kafka.audit.problems()],
-                loss=lambda: kafka.ownership.loss,
+                loss=lambda: kafka.ownership.gate.loss,
             ),
             runs=run_statistics,
             changes=changes,
@@ -169,7 +169,7 @@ def _submits(core: LocalParts, kafka: KafkaParts, absent: AbsentHandlers) -> Sub
         kafka.bulk,
         kafka.prompt,
         kafka.durable,
-        may_issue_keys=kafka.ownership.is_confirmed.wait,
+        gate=kafka.ownership.gate,
         older_than=core.others.older_than,
         debounced=debounced,
     )

@@ -98,6 +98,8 @@ class Parts:
 
     def _start_reading(self, lost_below: int) -> None:
         """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
+        # The key ceiling is raised next. A node that sees the new one before this announcement skips keys needlessly.
+        self._background.housekeeping.announce_resumed()
         self._running.flow.lose_ledger(lost_below)  # only records the boundary
         self._background.lost_dependencies.lose_ledger(lost_below)
         self._kafka.audit.audit_before_reading()

@@ -3,7 +3,7 @@
 The ledger issues keys and marks each finished task with its outcome. If it is lost while the Kafka topics survive, the
 cluster would issue old keys again and rerun finished tasks.
 
-The rebuild therefore reserves every key that appears in Kafka, and marks the tasks whose outcome it finds in:
+The rebuild therefore skips every key below the key ceiling, and marks the tasks whose outcome it finds in:
 
 - the results topic, for tasks that succeeded;
 - the dead-letter topic, for tasks that failed permanently;
@@ -20,7 +20,7 @@ import logging
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from heapq import nlargest
-from itertools import islice, pairwise
+from itertools import chain, islice, pairwise
 
 from pyroaring import BitMap64
 
@@ -33,6 +33,7 @@ from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.dependencies.links import Link, recorded_link
 from quorate.cluster.node.lifecycle.run_rules import ABANDONED
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
+from quorate.cluster.node.recovery.key_ceiling import KEYS_END, first_key_after_loss, skip_keys_below
 from quorate.cluster.node.recovery.lost_bursts import rebuild_bursts
 from quorate.cluster.node.submitting.confirmed_store import store_links
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -47,7 +48,6 @@ from quorate.cluster.values.log.topics import dead_topic, history_topic, keyed_t
 from quorate.consensus import KeyService, Outcome
 
 KAFKA_TIMEOUT_S = 8.0
-KEYS_PER_RESERVE = 1 << 20
 KEYS_PER_MARK = 4096
 LINKS_PER_CALL = 1000
 RANGES_MAX = 2000  # bounds the ranges of queued keys in a `LedgerLoss`, which is stored in one Kafka record
@@ -68,13 +68,17 @@ class LedgerRebuild:
         self._ledger = ledger
         self._orders = orders
 
-    def newest_key(self) -> int:
-        """Return the highest key that Kafka knows of, or 0. This reads all topics."""
-        in_history = max((block.key_max for block in self._history()), default=0)
-        topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
-        return max(in_history, max(record_keys(self._kafka, topics, KAFKA_TIMEOUT_S), default=0))
+    def newest_key(self, below: int = KEYS_END) -> int:
+        """Return the highest key that Kafka knows of, or 0. This reads all topics.
 
-    def run(self, now_ms: int, unique_since_ms: int) -> LedgerLoss:
+        Keys from `below` upward are ignored, because another program can write records with any key.
+        """
+        in_history = (block.key_max for block in self._history())
+        topics = [*keyed_topics(self._prefix), *legacy_topics(self._prefix)]
+        keys = chain(in_history, record_keys(self._kafka, topics, KAFKA_TIMEOUT_S))
+        return max(filter(below.__gt__, keys), default=0)
+
+    def run(self, now_ms: int, unique_since_ms: int, ceiling: int) -> LedgerLoss:
         """Reserve all old keys, and mark those whose outcome Kafka knows.
 
         The returned `LedgerLoss` says which keys the earlier ledger issued, and which of those tasks are still queued.
@@ -82,18 +86,20 @@ class LedgerRebuild:
         `unique_since_ms` is the last time that a cluster of version 0.2 took over the topics, or 0 if none did. That
         version could issue old keys again, so earlier history may be about other tasks and is ignored.
         """
-        # Reserve every key that Kafka has seen, so that none is issued again.
+        # The ledger is read before Kafka, because a node that finishes its rebuild sooner accepts new tasks.
+        # A negative key stands for a submit that may not have reached Kafka yet, and is left alone.
+        listed = [(order, key) for order, order_keys in self._orders.items() for key in order_keys if key > 0]
+        restored_below = self._ledger.high_water()
+
         # A dependent or a link may name a task of which Kafka has nothing else.
         links = list(links_in(self._records(dead_topic(self._prefix))))
         queued, newest_dependency = self._queued()
-        first_new_key = max(self.newest_key(), newest_dependency, *(link.key for link in links)) + 1
-        while (unreserved := first_new_key - self._ledger.high_water()) > 0:
-            self._ledger.reserve(min(KEYS_PER_RESERVE, unreserved))
+        newest_key = max(self.newest_key(), newest_dependency, *(link.key for link in links))
+        first_new_key = max(restored_below, first_key_after_loss(ceiling, newest_key))
+        skip_keys_below(self._ledger, first_new_key)
 
         # The ledger's order table has lists of tasks that must run one after another. In a restored ledger, the lists
         # include tasks that have finished since, which would hold back their successors forever. Remove those tasks.
-        # A negative key stands for a submit that may not have reached Kafka yet, and is left alone.
-        listed = [(order, key) for order, order_keys in self._orders.items() for key in order_keys if key > 0]
         finished = ((order, key) for order, key in listed if key not in queued)
         while pairs := list(islice(finished, PAIRS_MAX)):
             self._ledger.command(remove(pairs))

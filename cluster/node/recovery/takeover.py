@@ -3,10 +3,11 @@
 An *owner record* in Kafka says which cluster uses the topics with a given prefix. A cluster's identity is stored in its
 ledger, so a cluster that has lost its ledger no longer matches the record.
 
-A takeover is allowed in two cases:
+A takeover is allowed in three cases:
 
-- The nodes have the same addresses as the recorded owner's. This is how a cluster recovers from a lost ledger: it
-  starts again with empty data directories. `--strict-takeover` limits this case to a ledger that was restored.
+- The voters have addresses of the recorded owner, and include a quorum of its voters. This is how a cluster recovers
+  from a lost ledger: it starts again with empty data directories. `--strict-takeover` disables this case.
+- The operator has restored a ledger at an address of the recorded owner.
 - The operator passes `--take-over-topics` with a token that names the current owner record. The takeover writes a new
   record, so a token that is left in a configuration file cannot cause a second takeover.
 """
@@ -21,6 +22,11 @@ from quorate.cluster.values.formats.owner_record import Owner
 
 UNOWNED = "unowned"  # the token for used topics without an owner record, as version 0.1 left them
 NODES_SHOWN = 5
+STRICT = " Its addresses match this cluster's, but --strict-takeover is set."
+MINORITY = (
+    " Its addresses match this cluster's, but this cluster lacks a quorum of its voters: to rejoin them, restart this "
+    "node with an empty data directory."
+)
 
 
 class ForeignTopics(SettingsError):
@@ -46,21 +52,43 @@ def is_same_deployment(owner: Owner, members: Collection[str], host: str) -> boo
     return bool(members) and set(members) <= set(owner.nodes) and host == owner.host
 
 
+def voters_of(owner: Owner) -> tuple[str, ...]:
+    """Return the owner's voters. A record from before version 0.7 does not name them, so all of its nodes count."""
+    return owner.voters or owner.nodes
+
+
+def is_minority(owner: Owner, members: Collection[str]) -> bool:
+    """Return whether `members` lacks a quorum of the owner's voters, so that the others may still have its ledger."""
+    voters = set(voters_of(owner))
+    return bool(voters) and 2 * len(voters.intersection(members)) <= len(voters)
+
+
 def takeover_refusal(
-    prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str, *, is_strict: bool = False
+    prefix: str,
+    owner: Owner | None,
+    members: Collection[str],
+    host: str,
+    token: str,
+    *,
+    is_strict: bool = False,
+    is_restored: bool = False,
 ) -> str:
     """Return why this cluster may not take over used topics, or "" if it may.
 
-    `token` is `--take-over-topics`. With `is_strict`, matching addresses are not sufficient.
+    `token` is `--take-over-topics`, and `is_strict` is `--strict-takeover`.
     """
-    is_matching = owner is not None and is_same_deployment(owner, members, host)
-    if token == token_of(owner) or (is_matching and not is_strict):
+    if token == token_of(owner):
         return ""
-    strict = " Its addresses match this cluster's, but --strict-takeover is set." if is_matching else ""
+    despite_addresses = ""
+    if owner is not None and is_same_deployment(owner, members, host):
+        if is_restored or not (is_strict or is_minority(owner, members)):
+            return ""
+        despite_addresses = STRICT if is_strict else MINORITY
     outdated = f" The given --take-over-topics {token} does not name the current owner." if token else ""
     return (
-        f"{_owner_text(prefix, owner)}.{strict}{outdated} Give this cluster a different --prefix. To run the other cluster's "
-        f"tasks here instead, stop it permanently and start every node with --take-over-topics {token_of(owner)}"
+        f"{_owner_text(prefix, owner)}.{despite_addresses}{outdated} Give this cluster a different --prefix. "
+        "To run the other cluster's tasks here instead, stop it permanently and start every node with "
+        f"--take-over-topics {token_of(owner)}"
     )
 
 

@@ -9,34 +9,40 @@ If a starting node finds another identity in the owner record, `node/recovery/ta
 - Two clusters were given the same topic prefix. The node exits.
 - This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
   and only then writes a new owner record, so an interrupted takeover starts again.
+
+A ledger with the right identity may still be an old copy, which `rollback.py` deals with.
 """
 
 from __future__ import annotations
 
 import logging
 import secrets
-import socket
-import threading
-from collections.abc import Callable, Collection
-from contextlib import suppress
+import time
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 
-from quorate.cluster.clocks import wall_clock_ms
-from quorate.cluster.kafka.topics.heartbeat import PARTITION, SILENCE_S, Heartbeat
+from quorate.cluster.clocks import polling, wall_clock_ms
+from quorate.cluster.kafka.topics.heartbeat import SILENCE_S, Heartbeat
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
-from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.recovery.key_ceiling import KEYS_END
 from quorate.cluster.node.recovery.ledger_rebuild import LedgerRebuild
-from quorate.cluster.node.recovery.restore_marker import is_takeover_strict, remove_marker
+from quorate.cluster.node.recovery.markers import is_restored, mark_outdated, unmark_restored
+from quorate.cluster.node.recovery.owner_upkeep import OwnerUpkeep, host_if_loopback
+from quorate.cluster.node.recovery.rollback import OutdatedLedger, durable_progress, outdated_ledger, resume
 from quorate.cluster.node.recovery.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
 from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
+from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner
-from quorate.cluster.values.log.topics import PARTITIONS, owner_topic, partitions_of, tasks_topic
+from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress
+from quorate.cluster.values.formats.owner_record import LedgerLoss, Owner
+from quorate.cluster.values.log.topics import PARTITIONS, partitions_of, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError
-from quorate.executor.internal_api import is_loopback
 
 # This module stores two numbers in the ledger, which has no fields for them. It therefore uses two entries in the
 # ledger's table of idempotency keys. Such an entry, a *binding*, has a name, a task ID (`key`) and an expiry time
@@ -48,17 +54,9 @@ IDENTITY_BITS = 61  # both expiry times are at least 2**61 ms, so the bindings n
 RUNNING_S = SILENCE_S + 2.0  # how long a takeover waits for the nodes of the previous owner to fall silent
 RETRY_S = 0.2
 VOTERS_POLL_S = 1.0  # how often a non-voting node looks whether the voters have taken over the topics
-WRITE_TIMEOUT_S = 10.0
+RECORD_VOTER_S = 3.0  # the longest that adding a voter waits for the owner record
 
 _log = logging.getLogger(__name__)
-
-
-def host_if_loopback(addresses: Collection[str]) -> str:
-    """Return this machine's name if any of the addresses is a loopback address, and otherwise "".
-
-    Loopback addresses are the same on every machine, so they identify a node only together with the host name.
-    """
-    return socket.gethostname() if any(map(is_loopback, addresses)) else ""
 
 
 def has_issued_keys(high_water: int) -> bool:
@@ -80,15 +78,14 @@ class TopicOwnership:
     Args:
         on_owned: Called first, once the topics are known to be this cluster's. A restarted node already has the
             identity on disk, so it gets this far without a quorum.
-        on_caught_up: Called second, when the local ledger has caught up and the node may read tasks. Task IDs below
-            its argument were issued by a ledger that was lost.
+        on_caught_up: Called second, when the local ledger has passed `rollback.resume` and the node may read tasks.
+            Task IDs below its argument were issued by a ledger that was lost.
         watch: Reports when the owner topic is replaced, and receives the problems with Kafka.
 
     Attributes:
-        is_owned: Set before `on_owned` is called.
-        is_confirmed: Set last, after both callbacks have returned. The node may then issue new task IDs.
+        gate: Its `is_owned` is set before `on_owned` is called.
+        is_confirmed: The gate's event, which is set last. The node may then issue new task IDs.
         is_rebuilding: Whether a takeover is rebuilding the ledger.
-        loss: What was lost in the last takeover, if there was one.
         kafka_client: The heartbeat's Kafka client, which other threads may use for short requests.
     """
 
@@ -103,22 +100,18 @@ class TopicOwnership:
     ) -> None:
         settings, ledger, failed = context.settings, context.ledger, context.failed
         watch = watch or TopicWatch(settings.kafka_access)
-        self._follower = TopicFollower(watch, [owner_topic(settings.prefix)])
-        self._is_record_lost = False  # whether the owner topic was replaced, and has not been seen with a record since
         self._settings = settings
         self._ledger = ledger
-        self._producer = producer
+        self._others = context.others
+        self._record = OwnerUpkeep(context, producer, watch, self._follow_record)
         self._owner_topic = TopicOwner(settings.kafka_access, settings.prefix)  # reads the owner record
         self._rebuild = LedgerRebuild(settings.kafka_access, settings.prefix, ledger, context.orders)
         self._on_owned = on_owned
         self._on_caught_up = on_caught_up
-        self._may_use_owner_topic = True  # False: Kafka does not let this node use the owner topic
-        self._recorded_nodes: list[str] = []  # the cluster's nodes when this leader last checked the owner record
         self._has_logged_wait = False
-        self.is_owned = threading.Event()
-        self.is_confirmed = threading.Event()
+        self.gate = KeyGate()
+        self.is_confirmed = self.gate.is_confirmed
         self.is_rebuilding = False
-        self.loss: LedgerLoss | None = None
         self._thread = WatchedThread("topics-owner", self._run, failed)
         self.start = self._thread.start
         self.stop = self._thread.stop
@@ -134,25 +127,40 @@ class TopicOwnership:
         if not self._retry_until_true(self._establish_ownership, RETRY_S):
             return
         self.is_rebuilding = False
-        remove_marker(self._settings.data_dir)
-        self.is_owned.set()
+        unmark_restored(self._settings.data_dir)
+        self.gate.is_owned.set()
         self._heartbeat.start()
         self._on_owned()
-        if self._retry_until_true(self._has_caught_up, RETRY_S):
-            # Both the ledger and the owner record may say which task IDs a lost ledger had issued.
-            binding = self._ledger.binding(LOST)
-            lost_below_in_ledger = 0 if binding is None else binding.key + 1
-            lost_below_in_record = 0 if self.loss is None else self.loss.below
-            self._on_caught_up(max(lost_below_in_ledger, lost_below_in_record))
-            self.is_confirmed.set()
+        if not self._retry_until_true(self._resume, RETRY_S):
+            return
+        # Both the ledger and the owner record may say which task IDs a lost ledger had issued.
+        binding, loss = self._ledger.binding(LOST), self.gate.loss
+        self._on_caught_up(max(0 if binding is None else binding.key + 1, 0 if loss is None else loss.below))
+        with _tolerating_outages():
+            self._record.refresh()
+        self.is_confirmed.set()
 
     def update(self) -> None:
-        """On the leader, adapt the owner record and the task topic to the nodes. This may wait for Kafka."""
+        """Keep the owner record and the task topic's partitions current. This may wait for Kafka."""
         if self.is_confirmed.is_set() and not self._thread.stopping.is_set():
-            try:
-                self._follow_membership()
-            except (Unavailable, ConsensusError, TimeoutError) as error:
-                _log.debug("owner_of_topics_unknown why=%s", error)
+            with _tolerating_outages():
+                self._record.refresh()
+                self._add_partitions()
+
+    def await_keys(self, keys: Collection[int], timeout_s: float) -> float:
+        """Wait until the ledger can tell whether the keys were issued, and return the time left. Raises `Unavailable`."""
+        if self.is_confirmed.is_set() or (key := max(keys, default=0)) < self._ledger.high_water():
+            return timeout_s
+        deadline = time.monotonic() + timeout_s
+        if not self.is_confirmed.wait(timeout_s):
+            raise Unavailable(f"cannot tell whether key {key} was issued: {OWNERSHIP_UNCONFIRMED}")
+        return max(0.0, deadline - time.monotonic())
+
+    def await_recorded(self, voter: str, timeout_s: float) -> None:
+        """Wait briefly until the owner record lists a new voter, which keeps the former voters from starting over."""
+        for _ in polling(min(timeout_s, RECORD_VOTER_S), RETRY_S):
+            if (owner := self._record.latest) is None or voter in owner.voters:
+                return
 
     def await_takeover(self, timeout_s: float) -> None:
         """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
@@ -166,17 +174,30 @@ class TopicOwnership:
     def _retry_until_true(self, step: Callable[[], bool], every_s: float) -> bool:
         """Call `step` until it returns True. Return False if the node stops first."""
         while not self._thread.stopping.is_set():
-            try:
+            with _tolerating_outages():
                 if step():
                     break
-            except (Unavailable, ConsensusError, TimeoutError) as error:
-                _log.debug("owner_of_topics_unknown why=%s", error)
             self._thread.stopping.wait(every_s)
         return not self._thread.stopping.is_set()
 
-    def _has_caught_up(self) -> bool:
-        """Wait until the local replica of the ledger has all earlier changes, which is called a barrier."""
+    def _resume(self) -> bool:
+        """Catch up with the leader, and guard against a rollback. Raises `OutdatedLedger`."""
         self._ledger.barrier()
+        if (known := self._record.latest) is None:
+            return True  # this node may not use the owner topic
+        owner = self._record.read(known.cluster) or known
+        reported = self._heartbeat.reported_progress(owner.cluster)
+        if reported == NO_PROGRESS and owner.ceiling and not self._others.has_resumed_voter():
+            # Kafka expires the heartbeats of a stopped cluster together with its committed offsets.
+            reported = LedgerProgress(high_water=self._rebuild.newest_key(below=owner.ceiling) + 1)
+        self._ledger.barrier()
+        try:
+            reported, has_running_voter = reported.merged(owner.progress), self._others.has_resumed_voter()
+            resume(self._ledger, reported, owner.ceiling, has_running_voter=has_running_voter)
+        except OutdatedLedger as error:
+            mark_outdated(self._settings.data_dir, str(error))
+            raise outdated_ledger(self._settings, str(error)) from None
+        self._heartbeat.report_progress(owner.cluster, partial(durable_progress, self._ledger, self._settings))
         return True
 
     def _establish_ownership(self) -> bool:
@@ -186,23 +207,29 @@ class TopicOwnership:
         except SettingsError as error:
             # Kafka refuses access to the owner topic. Run without the check, and send heartbeats via the task topic.
             _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._owner_topic.topic, error)
-            self._may_use_owner_topic, self._heartbeat.topic = False, tasks_topic(self._settings.prefix)
+            self._heartbeat.topic = tasks_topic(self._settings.prefix)
+            self.gate.raise_ceiling(KEYS_END)
             return True
         identity = self._local_identity() or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
-            self._write_owner(identity, self._settings.name, wall_clock_ms(), None)
+            loss = self._rebuild_ledger(None) if is_restored(self._settings.data_dir) else None
+            self._record.write(identity, None, loss=loss)
             owner = self._owner_topic.read()
         elif owner is None or owner.cluster != identity:
             self._take_over(identity, owner)
             owner = self._owner_topic.read()
         if owner is None or owner.cluster != identity:
             return False
-        self.loss = owner.loss
+        self._record.adopt(owner)
+        return True
+
+    def _follow_record(self, owner: Owner) -> None:
+        self.gate.loss = owner.loss
+        self.gate.raise_ceiling(owner.ceiling)
         # A heartbeat is an offset commit on the owner topic. Use the offset after the owner record, so that Kafka
         # monitoring shows no consumer lag.
         self._heartbeat.offset = owner.offset + 1
-        return True
 
     def _local_identity(self) -> str:
         """Return the cluster's identity as far as the local replica knows it, or ""."""
@@ -247,8 +274,10 @@ class TopicOwnership:
         """
         settings, members = self._settings, self._ledger.members()
         facts = (settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics)
-        refusal = takeover_refusal(*facts, is_strict=is_takeover_strict(settings))
-        if refusal and settings.listen not in members and not takeover_refusal(*facts):
+        refusal = takeover_refusal(
+            *facts, is_strict=settings.strict_takeover, is_restored=is_restored(settings.data_dir)
+        )
+        if refusal and settings.listen not in members and not takeover_refusal(*facts, is_restored=True):
             self._await_voters()  # only a voter's data directory shows whether the ledger was restored
             return
         if not refusal and self._owner_topic.is_in_use(RUNNING_S):
@@ -263,13 +292,15 @@ class TopicOwnership:
             self._owner_topic.topic,
             "unknown" if owner is None else owner.node,
         )
+        self._record.write(cluster, owner, loss=self._rebuild_ledger(owner))
+
+    def _rebuild_ledger(self, owner: Owner | None) -> LedgerLoss:
         self.is_rebuilding = True
-        loss = self._rebuild.run(wall_clock_ms(), 0 if owner is None else owner.unique_since_ms)
-        highest_lost_key = loss.below - 1
-        if highest_lost_key > 0:  # Kafka had at least one key
-            binding = self._ledger.bind(LOST, highest_lost_key, 1 << IDENTITY_BITS)
-            self._ledger.confirm(LOST, binding.key)
-        self._write_owner(cluster, settings.name, loss.at_ms, owner, loss)
+        unique_since_ms, ceiling = (0, 0) if owner is None else (owner.unique_since_ms, owner.ceiling)
+        loss = self._rebuild.run(wall_clock_ms(), unique_since_ms, ceiling)
+        binding = self._ledger.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS)
+        self._ledger.confirm(LOST, binding.key)
+        return loss
 
     def _await_voters(self) -> None:
         """Pause on a non-voting node that leaves the takeover to the voters."""
@@ -278,10 +309,8 @@ class TopicOwnership:
             _log.info("waits_for_takeover topic=%s: a voter must take over the topics first", self._owner_topic.topic)
         self._thread.stopping.wait(VOTERS_POLL_S)
 
-    def _follow_membership(self) -> None:
-        """On the leader, record the current nodes, and add partitions if there are more voters."""
-        if self._may_use_owner_topic:
-            self._record_nodes()
+    def _add_partitions(self) -> None:
+        """On the leader, add partitions to the task topic if there are more voters."""
         topic = tasks_topic(self._settings.prefix)
         # Subtract one: replacing a voter briefly adds an extra one, and partitions added for it could never be removed.
         lasting_voters = len(self._ledger.members()) - 1
@@ -291,42 +320,11 @@ class TopicOwnership:
                 add_partitions(self._settings.kafka_access, [topic], nodes=lasting_voters)
             self._requested_partitions = wanted
 
-    def _record_nodes(self) -> None:
-        """On the leader, rewrite the owner record if it is lost or its nodes are outdated. Raises `ForeignTopics`."""
-        nodes = self._ledger.nodes()
-        if self._follower.take_replaced():
-            self._is_record_lost, self._recorded_nodes = True, []
-        if self._ledger.leader() != self._settings.listen:
-            self._recorded_nodes = []
-        elif nodes != self._recorded_nodes:
-            identity = self._local_identity()
-            owner = self._owner_topic.read(create=False)
-            if owner is not None and owner.cluster != identity:
-                raise ForeignTopics(owner_is_running(self._settings.prefix, owner))
-            self._is_record_lost &= owner is None
-            if self._is_record_lost:
-                self._write_owner(identity, self._settings.name, wall_clock_ms(), None, self.loss)
-            elif owner is None or (list(owner.nodes), owner.host) == (nodes, host_if_loopback(self._ledger.members())):
-                # There is no record, or it already lists these nodes and this host.
-                self._recorded_nodes = nodes
-                self._heartbeat.offset = 0 if owner is None else owner.offset + 1
-            else:
-                self._write_owner(identity, owner.node, owner.at_ms, owner)
 
-    def _write_owner(
-        self, cluster: str, node: str, at_ms: int, previous: Owner | None, loss: LedgerLoss | None = None
-    ) -> None:
-        """Append an owner record that replaces `previous`. Read the topic again to learn whether it took effect.
-
-        This is a compare-and-set: the record names the offset of `previous`, and is ignored if another record has
-        replaced that one first. `cluster` is the owner's identity, and `node` and `at_ms` say which node took the
-        topics and when.
-        """
-        previous_offset = NOBODY if previous is None else previous.offset
-        host = host_if_loopback(self._ledger.members())
-        record = encode_owner(cluster, node, at_ms, previous_offset, nodes=self._ledger.nodes(), host=host, loss=loss)
-        is_answered = threading.Event()
-        self._producer.send(
-            self._owner_topic.topic, [(b"", record)], lambda _: is_answered.set(), fixed_partition=PARTITION
-        )
-        is_answered.wait(WRITE_TIMEOUT_S)
+@contextmanager
+def _tolerating_outages() -> Iterator[None]:
+    """Ignore an unavailable Kafka or ledger, for a step that will be repeated."""
+    try:
+        yield
+    except (Unavailable, ConsensusError, TimeoutError) as error:
+        _log.debug("owner_of_topics_unknown why=%s", error)

@@ -11,25 +11,26 @@ import time
 from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future
+from functools import partial
+from typing import TypeVar
 
 from quorate.cluster.node.submitting.confirmed_store import why_ledger_failed
+from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.values.errors import Unavailable
 from quorate.consensus import ConsensusError, KeyService
 
 BLOCK_KEYS_MIN = 64
 BLOCK_KEYS_MAX = 65_536
-OWNERSHIP_UNCONFIRMED = "a quorum has not yet confirmed that this cluster owns the Kafka topics"
+
+Keys = TypeVar("Keys", range, list[int])
 
 
 class KeyBlocks:
-    """Issues task keys. Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys.
+    """Issues task keys. Thread-safe. The block size doubles while blocks are used up, from 64 to 65,536 keys."""
 
-    `may_issue_keys` waits up to the given seconds until keys may be issued, and returns whether they may.
-    """
-
-    def __init__(self, ledger: KeyService, may_issue_keys: Callable[[float], bool]) -> None:
+    def __init__(self, ledger: KeyService, gate: KeyGate) -> None:
         self._ledger = ledger
-        self._may_issue_keys = may_issue_keys
+        self._gate = gate
         self._lock = threading.Lock()
         self._free: deque[range] = deque()
         self._prefetch: Future[range] | None = None
@@ -39,29 +40,23 @@ class KeyBlocks:
         """Reserve consecutive keys for a client to use in later submits. Raises `Unavailable`."""
         if not 1 <= count <= BLOCK_KEYS_MAX:
             raise Unavailable(f"cannot reserve {count} keys in one call: the count must be 1 to {BLOCK_KEYS_MAX}")
-        try:
-            return self._ledger.reserve(count, timeout_s=self._await_permission(timeout_s))
-        except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"cannot reserve keys: {why_ledger_failed(self._ledger, error)}") from error
+        return self._through_gate(lambda left_s: self._ledger.reserve(count, timeout_s=left_s), "keys", timeout_s)
 
     def issue_keys(self, count: int, timeout_s: float) -> list[int]:
         """Return `count` new keys from the blocks that this node reserves for itself. Raises `Unavailable`."""
-        if count == 0:
-            return []
-        deadline = time.monotonic() + timeout_s
-        if not self._may_issue_keys(timeout_s):
-            raise Unavailable(f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}")
-        try:
-            return self._draw(count, max(0.0, deadline - time.monotonic()))
-        except (ConsensusError, TimeoutError) as error:
-            raise Unavailable(f"cannot reserve keys for new tasks: {why_ledger_failed(self._ledger, error)}") from error
+        return self._through_gate(partial(self._draw, count), "keys for new tasks", timeout_s) if count else []
 
-    def _await_permission(self, timeout_s: float) -> float:
-        """Wait until keys may be issued, and return the remaining time. Raises `TimeoutError`."""
+    def _through_gate(self, reserve: Callable[[float], Keys], purpose: str, timeout_s: float) -> Keys:
+        """Call `reserve` with the remaining time once keys may be issued, and return its ascending keys."""
         deadline = time.monotonic() + timeout_s
-        if not self._may_issue_keys(timeout_s):
-            raise TimeoutError(OWNERSHIP_UNCONFIRMED)
-        return max(0.0, deadline - time.monotonic())
+        if not self._gate.is_confirmed.wait(timeout_s):
+            raise Unavailable(f"cannot reserve {purpose}: {OWNERSHIP_UNCONFIRMED}")
+        try:
+            keys = reserve(max(0.0, deadline - time.monotonic()))
+        except (ConsensusError, TimeoutError) as error:
+            raise Unavailable(f"cannot reserve {purpose}: {why_ledger_failed(self._ledger, error)}") from error
+        self._gate.await_ceiling_above(keys[-1], deadline - time.monotonic())
+        return keys
 
     def _draw(self, count: int, timeout_s: float) -> list[int]:
         drawn: list[int] = []

@@ -27,10 +27,12 @@ from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_alia
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.duplicates import link_duplicates
-from quorate.cluster.node.submitting.key_blocks import OWNERSHIP_UNCONFIRMED, KeyBlocks
+from quorate.cluster.node.submitting.key_blocks import KeyBlocks
+from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
+from quorate.cluster.node.submitting.late_keys import record_late_keys
 from quorate.cluster.node.submitting.routes import Route, Routes
 from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_key
-from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
 from quorate.cluster.values.refusals import (
     ALIAS_NEEDS_UPGRADE,
@@ -63,7 +65,7 @@ class Submits:
         producer: The producer for large calls, which batches records.
         prompt_producer: The producer for small calls, which sends without lingering.
         durable_producer: A producer that waits for all replicas.
-        may_issue_keys: Waits up to the given seconds until keys may be issued, and returns whether they may.
+        gate: Says when tasks may be stored and keys issued. By default, they always may.
         debounced: Stores the tasks that have a debounce key. Without it, they are refused.
         older_than: See `OtherNodes.older_than`.
     """
@@ -76,7 +78,7 @@ class Submits:
         prompt_producer: TaskProducer,
         durable_producer: TaskProducer,
         *,
-        may_issue_keys: Callable[[float], bool] = lambda _timeout_s: True,
+        gate: KeyGate | None = None,
         debounced: DebouncedSubmits | None = None,
         older_than: Callable[[str], Collection[str]] = lambda release: (),
     ) -> None:
@@ -85,11 +87,11 @@ class Submits:
         self._producer = producer
         self._prompt_producer = prompt_producer
         self._durable_producer = durable_producer
-        self._may_issue_keys = may_issue_keys
+        self._gate = gate or KeyGate.opened()
         self._older_than = older_than
         self._routes = routes
         self._known = routes.known
-        blocks = KeyBlocks(ledger, may_issue_keys)
+        blocks = KeyBlocks(ledger, self._gate)
         self.issue_keys = blocks.issue_keys
         self.reserve = blocks.reserve
         self.resolve_rename = self._known.resolve_rename
@@ -112,8 +114,16 @@ class Submits:
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
         """Store tasks, and return a result for each. Raises `Unavailable` if keys are needed without a quorum."""
         deadline = time.monotonic() + timeout_s
-        tasks = self._known.renamed(tasks)
-        is_behind = self._is_replica_behind(tasks, timeout_s)
+        if not self._gate.is_owned.wait(timeout_s):
+            raise Unavailable(f"cannot store tasks: {OWNERSHIP_UNCONFIRMED}")
+        answers = self._submit(self._known.renamed(tasks), deadline)
+        if (loss := self._gate.loss) is not None:
+            stored = (answer.key for answer in answers if answer.error is None and not answer.was_bound)
+            record_late_keys(self._ledger, loss, stored, min(BARRIER_S, max(0.1, (deadline - time.monotonic()) / 2)))
+        return answers
+
+    def _submit(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
+        is_behind = self._is_replica_behind(tasks, max(0.0, deadline - time.monotonic()))
         if isinstance(tasks, SimilarTasks) and self._share_one_verdict(tasks):
             return self._submit_similar(tasks, deadline)
         tasks = list(tasks)
@@ -311,7 +321,7 @@ class Submits:
     def _store_debounced(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         if self._debounced is None:
             error = DEBOUNCING_NEEDS_UPGRADE
-        elif not self._may_issue_keys(max(0.0, deadline - time.monotonic())):
+        elif not self._gate.is_confirmed.wait(max(0.0, deadline - time.monotonic())):
             error = f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}"
         else:
             return self._debounced.store(submits, deadline)
@@ -329,12 +339,14 @@ class Submits:
         """Return whether this node's replica of the ledger may be too old to validate the keys that the client chose.
 
         Keys from `high_water()` upward have not been issued, as far as the replica knows. If a task has such a key, the
-        replica first tries to catch up with the leader (`barrier`).
+        replica first tries to catch up with the leader (`barrier`). A starting cluster may not know of the key yet.
         """
         distinct = [tasks.shared] if isinstance(tasks, SimilarTasks) else tasks
         keys = [*keys_of(tasks), *(highest_key(task.after) for task in distinct if task.after)]
         if max((key for key in keys if key <= KEY_MAX), default=0) < self._ledger.high_water():
             return False
+        if not self._gate.is_confirmed.wait(min(BARRIER_S, timeout_s)):
+            return True
         try:
             self._ledger.barrier(timeout_s=min(BARRIER_S, timeout_s))
         except (ConsensusError, TimeoutError):

@@ -25,6 +25,7 @@ from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
+from quorate.cluster.node.submitting.late_keys import is_outcome_lost
 from quorate.cluster.node.task_status.claim_status import STATES, claimed_state, claimed_status, ended_status
 from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
@@ -196,7 +197,7 @@ class NodeTasks:
         if key in cache.on_other_nodes:
             node, progress = cache.on_other_nodes[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
-        if (loss := self._loss()) is not None and loss.had_ended(key):
+        if (loss := self._loss()) is not None and is_outcome_lost(self._context.ledger, loss, key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
         is_unknown = key >= self._context.ledger.high_water()  # the key was never issued
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)

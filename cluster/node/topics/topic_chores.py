@@ -1,7 +1,7 @@
 """Periodic work that waits for Kafka, in its own thread so that an unreachable broker delays nothing else.
 
 Every node applies the topics' settings when it starts, and again after a topic was replaced. It then keeps reviewing
-them, and looks for deleted tasks and lost dependencies. The leader also keeps the owner record current, counts the
+them, looks for deleted tasks and lost dependencies, and keeps the owner record current. The leader also counts the
 delayed tasks and deletes old dead-letter records.
 
 The leader is the Raft leader, as `KeyService` reports it. The *owner record* says which cluster and nodes use the
@@ -69,7 +69,7 @@ class TopicChores:
             self._check_topics()
             if self._is_leader():
                 self._run_as_leader()
-            self._ownership.update()  # only the leader changes the record
+            self._ownership.update()
             self._thread.stopping.wait(POLL_S)
 
     def _adjust_topics(self) -> None:

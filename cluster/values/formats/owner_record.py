@@ -1,7 +1,7 @@
 """Encodes and reads the Kafka records that say which cluster owns a set of topics.
 
 A cluster's topics share a name prefix. One of them, `<prefix>.cluster`, holds the owner records. A cluster writes one
-when it takes over the topics, and whenever its nodes change.
+when it takes over the topics, when its nodes change, and to raise the key ceiling.
 
 The records work like a compare-and-swap. Each has a field `after`, with the offset of the latest valid record that its
 writer saw. A record is valid only if no other valid record was written in between. So when two clusters take over at
@@ -10,6 +10,7 @@ the same time, the first record wins, and all readers ignore the second.
 If the ledger is lost, the nodes start a new one. This counts as a new cluster, which takes over the topics.
 
 A record is a msgpack map. Version 0.2 wrote only `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
+Version 0.7 added `voters`, `ceiling` and `progress`.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress
+
 NOBODY = -1  # the `after` of the first record
 
 
@@ -28,7 +31,7 @@ class LedgerLoss(NamedTuple):
 
     Attributes:
         at_ms: When the new ledger took over the topics.
-        below: All keys less than this were issued by an earlier ledger.
+        below: All keys less than this may have been issued by an earlier ledger.
         queued: The bounds of half-open key ranges, in ascending order: `(3, 5, 9, 10)` means the keys 3, 4 and 9. The
             ranges cover every task that was still queued, and possibly more.
     """
@@ -38,7 +41,7 @@ class LedgerLoss(NamedTuple):
     queued: tuple[int, ...] = ()
 
     def had_ended(self, key: int) -> bool:
-        """Return whether the key came from an earlier ledger and was certainly no longer queued."""
+        """Return whether the key came from an earlier ledger and was not queued at the takeover."""
         # An even number of bounds at or below the key means that it is outside all ranges.
         return key < self.below and bisect_right(self.queued, key) % 2 == 0
 
@@ -56,6 +59,9 @@ class Owner(NamedTuple):
     # The time of the last takeover by version 0.2, or 0. That version could issue old keys again, so in task history
     # from before this time, the same key may refer to a different task.
     unique_since_ms: int = 0
+    voters: tuple[str, ...] = ()  # empty if a version before 0.7 wrote the record
+    ceiling: int = 0  # the highest key ceiling that any owner has recorded
+    progress: LedgerProgress = NO_PROGRESS
 
 
 def encode_owner(
@@ -67,12 +73,16 @@ def encode_owner(
     nodes: Sequence[str] = (),
     host: str = "",
     loss: LedgerLoss | None = None,
+    voters: Sequence[str] = (),
+    ceiling: int = 0,
+    progress: LedgerProgress = NO_PROGRESS,
 ) -> bytes:
     """Return a record. `after` is the `offset` of the previous owner, or `NOBODY`.
 
     Only the first record of a cluster needs `loss`; its later records inherit it.
     """
     fields = {"cluster": cluster, "node": node, "at_ms": at_ms, "after": after, "nodes": list(nodes), "host": host}
+    fields |= {"voters": list(voters), "ceiling": ceiling, "progress": list(progress)}
     return bytes(msgpack.packb(fields if loss is None else {**fields, "loss": list(loss)}))
 
 
@@ -97,11 +107,17 @@ def _with_details(owner: Owner, fields: Mapping[str, Any], before: Owner | None)
     match fields:
         case {"nodes": list(nodes), "host": str(host)}:
             owner = owner._replace(nodes=tuple(map(str, nodes)), host=host)
+    match fields:
+        case {"voters": list(voters), "ceiling": int(ceiling), "progress": [int(), int(), int(), *_] as counters}:
+            progress = LedgerProgress(*counters[: len(NO_PROGRESS)])
+            owner = owner._replace(voters=tuple(map(str, voters)), ceiling=ceiling, progress=progress)
     if before is not None:
         is_takeover = before.cluster != owner.cluster
         is_version_0_2 = not owner.nodes  # later versions always list their nodes
         owner = owner._replace(
             loss=None if is_takeover else before.loss,
+            ceiling=max(owner.ceiling, before.ceiling),
+            progress=owner.progress if is_takeover else owner.progress.merged(before.progress),
             unique_since_ms=owner.at_ms if is_takeover and is_version_0_2 else before.unique_since_ms,
         )
     match fields:

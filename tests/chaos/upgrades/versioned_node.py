@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 
 RELEASED = Path(__file__).parents[2] / "released"
@@ -53,18 +55,34 @@ class VersionedNode:
     def is_running(self) -> bool:
         return self._process is not None
 
-    def start(self, version: str = "today") -> None:
+    def start(self, version: str = "today", options: Sequence[str] = ()) -> None:
         module = "cluster.cli.main" if version == "0.1" else "quorate.cluster.cli.main"
         path = ROOT if version == "today" else self._released
         paths = f"{path}{os.pathsep}{self._handlers}"
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
-                [sys.executable, "-m", module, *self._arguments],
+                [sys.executable, "-m", module, *self._arguments, *options],
                 cwd=path,
                 env={**os.environ, "PYTHONPATH": paths},
                 stdout=log,
                 stderr=log,
             )
+
+    def refusal(self) -> str:
+        """Start the node, and return the error with which it exits."""
+        self.start()
+        assert self._process.wait(STOP_S) > 0, self.last_words()
+        self._process = None
+        return self.log().splitlines()[-1]
+
+    @contextmanager
+    def frozen(self) -> Iterator[None]:
+        self._process.send_signal(signal.SIGSTOP)
+        os.waitpid(self._process.pid, os.WUNTRACED)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def stop(self) -> None:
         if self._process is not None:

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.consensus import DataDirectoryError, KeyService, StoredLedger
+from quorate.consensus import DataDirectoryError, InvalidArgument, KeyService, StoredLedger
 
 pytestmark = pytest.mark.integration
 
@@ -97,3 +97,21 @@ def test_an_invalid_or_locked_ledger_path_is_refused(group: Group, tmp_path: Pat
     node = group.nodes[0]
     with pytest.raises(DataDirectoryError, match="in use by another process"):
         StoredLedger(group.directory(node)).begin_anew(group.directory(node), node)
+
+
+def test_no_key_is_issued_again_however_often_one_backup_is_restored(tmp_path: Path) -> None:
+    [node], directory, backup = free_addresses(1), tmp_path / "keys", tmp_path / "backup"
+    with KeyService(node, [], directory) as service:
+        StoredLedger(directory).save(backup)
+        held = service.reserve(1000)
+    for _ in range(2):
+        StoredLedger(backup).begin_anew(directory, node)
+        with KeyService(node, [], directory) as service:
+            service.execute(held)
+            before, held = held, service.reserve(1000)
+        assert before[-1] < held[0] < 2**53
+    for first_key in (held[0], 2**53):
+        with pytest.raises(InvalidArgument, match="first_key"):
+            StoredLedger(directory).begin_anew(directory, node, first_key=first_key)
+    StoredLedger(backup).begin_anew(directory, node, first_key=held.stop)
+    assert StoredLedger(directory).high_water == held.stop

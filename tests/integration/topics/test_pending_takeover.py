@@ -1,4 +1,4 @@
-"""Voters cannot be added while it is unknown whether the cluster still has to take over its topics."""
+"""Voters are not added, and keys are not issued, before the owner record allows it."""
 
 from __future__ import annotations
 
@@ -8,34 +8,58 @@ from types import SimpleNamespace
 import pytest
 
 from quorate import KeyService, NodeSettings, Unavailable
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP, skip_keys_below
 from quorate.cluster.node.recovery.topics_owner import IDENTITY, IDENTITY_BITS, TopicOwnership
+from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 
 pytestmark = pytest.mark.integration
 
 
-def test_an_identity_on_disk_does_not_prove_that_the_takeover_has_finished(
-    kafka: str, topic_prefix: str, tmp_path: Path
-) -> None:
+@pytest.fixture
+def parts(kafka: str, topic_prefix: str, tmp_path: Path):
     [listen] = free_addresses(1)
     settings = NodeSettings(
         listen=listen, data_dir=tmp_path, handlers=("unused",), kafka=kafka, prefix=topic_prefix
     ).checked()
     producer, failures = TaskProducer(kafka, acks="all", name="test"), []
     with KeyService(listen, [], tmp_path / "ledger") as ledger:
-        # A node that was stopped during a takeover has stored the identity, but has not written the owner record.
-        ledger.bind(IDENTITY, ledger.reserve(1)[0], 1 << IDENTITY_BITS)
-        context = SimpleNamespace(settings=settings, ledger=ledger, orders=OrderTable(), failed=failures.append)
+        context = SimpleNamespace(
+            settings=settings, ledger=ledger, orders=OrderTable(), others=OtherNodes(ledger), failed=failures.append
+        )
         ownership = TopicOwnership(context, producer, on_owned=lambda: None, on_caught_up=lambda _: None)
         try:
-            with pytest.raises(Unavailable, match="does not own its Kafka topics yet"):
-                ownership.await_takeover(0.0)
-            ownership.start()
-            ownership.await_takeover(60.0)
+            yield ledger, ownership
         finally:
             ownership.stop()
             ownership.leave()
             producer.stop()
     assert failures == []
+
+
+def test_an_identity_on_disk_does_not_prove_that_the_takeover_has_finished(parts) -> None:
+    ledger, ownership = parts
+    # A node that was stopped during a takeover has stored the identity, but has not written the owner record.
+    ledger.bind(IDENTITY, ledger.reserve(1)[0], 1 << IDENTITY_BITS)
+    with pytest.raises(Unavailable, match="does not own its Kafka topics yet"):
+        ownership.await_takeover(0.0)
+    with pytest.raises(Unavailable, match="cannot tell whether key 500 was issued"):
+        ownership.await_keys([1, 500], 0.0)
+    ownership.start()
+    ownership.await_takeover(60.0)
+
+
+def test_a_key_is_handed_out_only_below_the_ceiling_in_kafka(parts, kafka: str, topic_prefix: str) -> None:
+    ledger, ownership = parts
+    ownership.start()
+    blocks, topic = KeyBlocks(ledger, ownership.gate), TopicOwner(kafka, topic_prefix)
+    assert blocks.reserve(1, timeout_s=60.0)[0] < topic.read().ceiling == CEILING_STEP
+    skip_keys_below(ledger, CEILING_STEP)
+    with pytest.raises(Unavailable, match="key ceiling in Kafka"):
+        blocks.reserve(1, timeout_s=3.0)
+    ownership.update()
+    assert CEILING_STEP <= blocks.issue_keys(1, 60.0)[0] < topic.read().ceiling

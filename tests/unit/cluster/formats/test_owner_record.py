@@ -1,8 +1,10 @@
 import msgpack
 import pytest
 
+from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP, ceiling_for, first_key_after_loss
 from quorate.cluster.node.recovery.ledger_rebuild import covering_ranges
 from quorate.cluster.node.recovery.takeover import takeover_refusal, token_of
+from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress, progress_in, progress_word
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
 
 pytestmark = pytest.mark.unit
@@ -52,7 +54,11 @@ def test_a_change_of_nodes_keeps_what_is_known_about_a_lost_ledger() -> None:
     ("owner", "members", "host", "is_allowed"),
     [
         (PRODUCTION, ["a:1", "b:1", "c:1"], "", True),
-        (PRODUCTION, ["b:1"], "", True),  # restored from one survivor
+        (PRODUCTION, ["b:1"], "", False),  # the other two may still have the ledger
+        (PRODUCTION, ["a:1", "b:1"], "", True),
+        (PRODUCTION._replace(voters=("b:1",)), ["b:1"], "", True),
+        (PRODUCTION._replace(voters=("b:1",)), ["a:1", "c:1"], "", False),
+        (PRODUCTION._replace(voters=("a:1", "b:1")), ["b:1"], "", False),
         (PRODUCTION, ["a:1", "x:1", "y:1"], "", False),
         (PRODUCTION._replace(nodes=("localhost:1",), host="one"), ["localhost:1"], "one", True),
         (PRODUCTION._replace(nodes=("localhost:1",), host="one"), ["localhost:1"], "another", False),
@@ -85,3 +91,34 @@ def test_a_strict_takeover_needs_the_token_even_at_the_same_addresses() -> None:
     facts = ("shop", PRODUCTION, PRODUCTION.nodes, PRODUCTION.host)
     assert takeover_refusal(*facts, "") == takeover_refusal(*facts, token_of(PRODUCTION), is_strict=True) == ""
     assert "--strict-takeover is set" in takeover_refusal(*facts, "", is_strict=True)
+
+
+def test_a_restored_ledger_needs_only_one_of_the_recorded_addresses() -> None:
+    assert takeover_refusal("shop", PRODUCTION, ["b:1"], "", "", is_strict=True, is_restored=True) == ""
+    assert takeover_refusal("shop", PRODUCTION, ["x:1"], "", "", is_restored=True)
+
+
+def test_the_ceiling_outlasts_older_versions_and_takeovers_but_the_progress_belongs_to_one_ledger() -> None:
+    progress = LedgerProgress(7, 8, 9)
+    first = encode_owner("a", "n1", 5, NOBODY, ceiling=500, progress=progress)
+    records = [(0, first), (1, written_by_0_2("a", 5, 0)), (2, taken("b", 1))]
+    owners = owner_of(records[:2]), owner_of(records)
+    assert [(owner.ceiling, owner.progress) for owner in owners] == [(500, progress), (500, NO_PROGRESS)]
+
+
+def test_only_the_clusters_own_progress_is_read_from_the_heartbeats() -> None:
+    words = ["@a.1.2", "@a.x.2.3", progress_word("b", LedgerProgress(7, 8, 9))]
+    assert [progress_in(words, cluster) for cluster in "ab"] == [NO_PROGRESS, (7, 8, 9)]
+
+
+@pytest.mark.parametrize("high_water", [1, CEILING_STEP // 2 - 1, CEILING_STEP // 2, CEILING_STEP, 10**12 + 1])
+def test_the_ceiling_is_raised_long_before_it_is_reached(high_water: int) -> None:
+    assert CEILING_STEP // 2 <= ceiling_for(high_water) - high_water < 2 * CEILING_STEP
+
+
+def test_the_ceiling_keeps_keys_exact_in_javascript() -> None:
+    assert ceiling_for(2**53 - 5) == ceiling_for(2**60) == 2**53
+
+
+def test_a_ledger_that_kept_no_ceiling_is_assumed_to_have_issued_many_more_keys() -> None:
+    assert [first_key_after_loss(ceiling, 70) for ceiling in (100, 50, 0)] == [100, 10**9 + 70, 10**9 + 70]

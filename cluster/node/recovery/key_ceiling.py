@@ -1,0 +1,42 @@
+"""The rules that keep keys unique when a ledger is lost, restored or rolled back.
+
+Clients hold keys that Kafka has never seen, so Kafka's tasks do not show which keys were issued. Instead, nodes hand
+out only keys below the key ceiling in the owner record, and a ledger that may have forgotten reservations skips all
+keys below that ceiling. See docs/decisions/0038-key-ceiling.md.
+"""
+
+from __future__ import annotations
+
+from quorate.consensus import KeyService
+
+KEYS_END = 1 << 53  # JavaScript and many JSON parsers round larger integers
+CEILING_STEP = 50_000_000
+UNRECORDED_KEYS = 1_000_000_000  # assumed to be reserved beyond the known keys, where no ceiling is available
+KEYS_PER_RESERVE = 1 << 20
+RESERVES_AT_ONCE_MAX = 256
+SKIPPED_SHARE = 8  # each round skips an eighth of the remaining keys, so that concurrent nodes hardly overshoot
+RESERVE_TIMEOUT_S = 10.0
+
+
+def ceiling_for(high_water: int) -> int:
+    """Return the ceiling that leaves at least half a step of keys above `high_water`."""
+    return min(KEYS_END, ((high_water + CEILING_STEP // 2) // CEILING_STEP + 1) * CEILING_STEP)
+
+
+def first_key_after_loss(ceiling: int, newest_key: int) -> int:
+    """Return a key above all that a lost ledger has issued. `newest_key` is the highest one in Kafka.
+
+    Versions before 0.7 record no ceiling, and may have passed one that was recorded before a downgrade.
+    """
+    return ceiling if newest_key < ceiling else newest_key + UNRECORDED_KEYS
+
+
+def skip_keys_below(ledger: KeyService, first_key: int) -> None:
+    """Reserve and discard all keys below `first_key`. Raises `ConsensusError` and `TimeoutError`.
+
+    Ordinary reservations are used because the nodes of every version can apply them.
+    """
+    while (left := first_key - ledger.high_water()) > 0:
+        calls = min(RESERVES_AT_ONCE_MAX, 1 + left // (SKIPPED_SHARE * KEYS_PER_RESERVE))
+        for future in [ledger.reserve_future(min(left, KEYS_PER_RESERVE)) for _ in range(calls)]:
+            future.result(RESERVE_TIMEOUT_S)
