@@ -5,15 +5,19 @@
 
 import re
 import shlex
+import sqlite3
 import subprocess
 import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 
-from quorate import Client
+from quorate import Client, Unavailable
 from quorate.cluster.local.dev_broker import START_S, DevBroker
+from quorate.outbox import Outbox
 from tests.integration.kubernetes.control_plane import ROOT, ControlPlane, commands_of
 from tests.integration.kubernetes.kubelet import DOMAIN, Kubelet, in_background, steps
 from tests.integration.kubernetes.sandbox import GATEWAY_6
@@ -134,6 +138,39 @@ class Load:
         assert [handle.result() for handle in self.handles] == [number + 1 for number in range(len(self.handles))]
 
 
+@contextmanager
+def submitting_through_an_outage(release):
+    """Submit with a new client and through an outbox, and check afterward that each key has its own task's result."""
+    connect, sums, stopping = partial(sqlite3.connect, release.folder / "outbox.db", timeout=60), [], threading.Event()
+
+    def submit():
+        with closing(connect()) as connection:
+            while not stopping.wait(SUBMIT_EVERY_S):
+                with connection:
+                    sums.append((outbox.submit(connection, "add", len(sums), 0), len(sums)))
+                with suppress(Unavailable):
+                    sums.append((client.submit("add", len(sums), 0).key, len(sums)))
+
+    def await_submits():
+        wanted = len(sums) + 6
+        until(lambda: submits.done() or len(sums) >= wanted, "the application submits")
+
+    with release.client() as client, ThreadPoolExecutor(1) as pool:
+        outbox = Outbox(client)
+        with closing(connect()) as connection, connection:
+            outbox.create_table(connection)
+        with outbox.relay(connect):
+            submits = pool.submit(submit)
+            try:
+                await_submits()
+                yield
+                await_submits()
+            finally:
+                stopping.set()
+            submits.result()
+            assert [(key, total) for key, total in sums if key and client.result(key, 60) != total] == []
+
+
 def install(release):
     build, *commands = commands_of("deployment.md", "Kubernetes")
     assert build.startswith("docker build")
@@ -206,8 +243,9 @@ def back_up_and_restore(release, load):
     queued = load.client.submit("version")
     for command in commands_of("kubernetes.md", "Backups"):
         release.run(command)
-    for command in commands_of("kubernetes.md", "Restore a backup"):
-        release.run(command)
+    with submitting_through_an_outage(release):
+        for command in commands_of("kubernetes.md", "Restore a backup"):
+            release.run(command)
     with release.client() as client:
         assert [member.without_vote for member in client.members()] == [False] * 3
         assert client.status(queued.key).state.value == "waiting"  # the pause was in the backup
