@@ -340,7 +340,8 @@ class KeyService(KeyCalls, KeyReads):
             The addresses of the members after the change.
 
         Raises:
-            NoQuorum: No quorum was reachable, and nothing was changed.
+            Refused: No quorum of the resulting members is connected and has caught up. Nothing was changed.
+            NoQuorum: No quorum was reachable, or the node did not catch up in time. Nothing was changed.
             OutcomeUnknown: The change was not confirmed in time, or another change intervened. Call again.
         """
         return self._change(_adding(node), timeout_s)
@@ -361,6 +362,7 @@ class KeyService(KeyCalls, KeyReads):
 
         Raises:
             InvalidArgument: The node is the last member.
+            Refused: No quorum of the remaining members is connected and has caught up. Nothing was changed.
             NoQuorum: No quorum was reachable, and nothing was changed.
             OutcomeUnknown: The change was not confirmed in time, or another change intervened. Call again.
         """

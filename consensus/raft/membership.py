@@ -4,7 +4,7 @@ A change is an entry in the Raft log that lists all members before and after it.
 whether or not it is committed. If the log is truncated and loses a change, the previous membership applies again. A
 change that adds and removes no node only writes the members to the log, for the nodes that have stored other founders.
 
-Two rules make changes safe, and `refusal` enforces both:
+Three rules make changes safe, and `refusal` enforces them:
 
 1. Changes happen one at a time. A leader appends a change only after it has applied the previous change and an entry of
    its own term (A7). Raft's proof for single-node changes needs this for quorums to overlap.
@@ -12,12 +12,15 @@ Two rules make changes safe, and `refusal` enforces both:
    is meanwhile added and removed again. The members are then the same as before, so comparing them cannot show that the
    proposal is stale. The leader therefore accepts a change only if the proposing node had applied the previous one. In
    turn, a node abandons its own proposal when it applies another change (see `group_commit.py`).
+3. A quorum of the resulting members must be responsive (A7e). A change applies as soon as it is in the log, so without
+   that quorum the group could neither commit the change nor undo it.
 
 IDs such as A7 refer to docs/develop/consensus.md.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from quorate.consensus.ledger.commands import Opcode, decode_entry
@@ -77,6 +80,7 @@ def refusal(
     proposer_lags: bool,
     leader: str,
     missing_entries: dict[str, int | None],
+    responsive: Collection[str],
 ) -> str | None:
     """Return why the leader must not append `change` now, or `None` if it may.
 
@@ -89,6 +93,7 @@ def refusal(
         proposer_lags: Whether the proposing node had not applied the previous change.
         leader: The leader's address.
         missing_entries: How many log entries each connected non-member lacks, or `None` where that is unknown.
+        responsive: The leader, and the nodes that have caught up and have answered it recently.
     """
     added, removed = set(change.after) - set(change.before), set(change.before) - set(change.after)
     if known:
@@ -101,6 +106,8 @@ def refusal(
         return f"the members are now {', '.join(group)}"
     if len(added) + len(removed) > 1 or not change.after:
         return "only one node at a time can be added or removed"
+    if (added or removed) and (why := quorum_refusal(change.after, responsive)):
+        return why
     if leader in removed:
         return "the leader must transfer leadership before it is removed"
     for node in added:
@@ -108,6 +115,18 @@ def refusal(
         if missing is None or missing > CATCH_UP_ENTRIES_MAX:
             return f"{node} is not connected or has not caught up"
     return None
+
+
+def quorum_refusal(voters: Collection[str], ready: Collection[str]) -> str | None:
+    """Return the message for an operator if too few of `voters` are `ready` to form a quorum, or else `None`."""
+    absent, quorum = sorted({*voters} - {*ready}), len(voters) // 2 + 1
+    if len(voters) - len(absent) >= quorum:
+        return None
+    return (
+        f"this change would cost the quorum, which needs {quorum} of the resulting voters "
+        f"({', '.join(sorted(voters))}). Unreachable or still catching up: {', '.join(absent)}. Start those voters and "
+        "try again when they have caught up, or remove them first"
+    )
 
 
 class MembershipHistory:

@@ -59,7 +59,8 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
     "apply_command": {"command": bytes},
     # Pings are not part of Raft. "at" is the sender's clock, which the pong returns to measure the round trip.
     # "status" is the sender's status, which is opaque here. For "hashes", see `hashes_of`. Versions from 0.6 add the
-    # field "group" (`group_views.py`).
+    # field "group" (`group_views.py`). Versions from 0.7 add "candidates" to a ping and "progress" to a pong
+    # (`quorum_check.py`).
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
     "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on
@@ -101,6 +102,14 @@ def nodes_of(value: Any) -> tuple[str, ...] | None:
     """Return the sorted addresses in an optional field, or `None` if it is missing or malformed."""
     if isinstance(value, list) and all(type(node) is str for node in value):
         return tuple(sorted(set(value)))
+    return None
+
+
+def progress_of(message: dict[str, Any]) -> dict[str, int] | None:
+    """Return the log index of each node that a pong lists, or `None` if the field is missing or malformed."""
+    progress = message.get("progress")
+    if isinstance(progress, dict) and all(type(node) is str and type(index) is int for node, index in progress.items()):
+        return progress
     return None
 
 

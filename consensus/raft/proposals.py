@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from collections.abc import Collection
 
 from quorate.consensus.raft import membership
 from quorate.consensus.raft.durable_log import DurableLog, is_urgent
@@ -114,6 +115,25 @@ class Proposals:
                 self._peers.set_members(self._log.memberships.current)
         self._library.replicate()
 
+    def prepare_change(self, candidates: Collection[str]) -> dict[str, int]:
+        """As the leader, dial any absent `candidates`, and return the last index of each responsive member or candidate.
+
+        Any other node returns an empty dict.
+        """
+        if not self._library.is_leader():
+            return {}
+        self._invite(candidates)
+        wanted = {self._name, *self._library.members, *candidates}
+        return {node: index for node, index in self._progress().items() if node in wanted}
+
+    def _progress(self) -> dict[str, int]:
+        since = self._clock() - self._environment.config.election_max_s
+        return {**self._replication.progress(since), self._name: self._log.end().index}
+
+    def _invite(self, nodes: Collection[str]) -> None:
+        present = {*self._library.members, *(node.id for node in self._library.learners())}
+        self._peers.invite(sorted({*nodes} - present), self._clock())
+
     def _may_change(self, change: membership.MembershipChange, applied: int | None) -> bool:
         """Return whether to append a membership change now, and otherwise work toward allowing it.
 
@@ -122,6 +142,7 @@ class Proposals:
         """
         learners = self._library.learners()  # connected nodes that receive the log but are not members
         is_already_applied = self._machine.is_duplicate(change.proposer, change.seq)
+        responsive = self._progress()
         why = membership.refusal(
             change,
             group=self._library.members,
@@ -131,12 +152,13 @@ class Proposals:
             proposer_lags=applied is not None and applied < self._log.memberships.changed_at,
             leader=self._name,
             missing_entries={node.id: self._replication.missing_entries(node) for node in learners},
+            responsive=responsive,
         )
         if why is not None:
             LOG.info("group_change_waits node=%s: %s", self._name, why)
             if not is_already_applied:
-                present = {*self._library.members, *(node.id for node in learners)}
-                self._peers.invite(sorted({*change.after} - present), self._clock())
-            if self._name not in change.after and self._name in change.before:
+                self._invite(change.after)
+            is_leaving = self._name not in change.after and self._name in change.before
+            if is_leaving and not membership.quorum_refusal(change.after, responsive):
                 self.hand_over()
         return why is None

@@ -116,8 +116,8 @@ class Replication:
         self.numbers = MessageNumbers()
         self._transfers: dict[Any, Transfer] = {}
         self._round_messages: dict[int, dict[str, Any]] = {}  # the appends built since `begin_round`
-        # The followers that have reported on this connection that they have caught up.
-        self._caught_up: set[Any] = set()
+        # The followers that have reported on this connection that they have caught up, and when they last did.
+        self._caught_up: dict[Any, float] = {}
 
     def begin(self) -> None:
         self.numbers.begin()
@@ -132,7 +132,7 @@ class Replication:
     def link_changed(self, node: Any) -> None:
         """Reset a node's progress after its connection has opened or closed, because it may have lost power."""
         self.numbers.forget(node.id)
-        self._caught_up.discard(node)
+        self._caught_up.pop(node, None)
         if node in self.match_index:
             self.match_index[node] = 0
             self.next_index[node] = last_index(self._log) + 1
@@ -155,6 +155,11 @@ class Replication:
         therefore leave the group unable to elect a leader.
         """
         return last_index(self._log) - self.match_index[node] if node in self._caught_up else None
+
+    def progress(self, since: float) -> dict[str, int]:
+        """Return the last acknowledged index of each follower that has caught up and has answered since that time."""
+        recent = (node for node, at in self._caught_up.items() if at >= since and node in self.match_index)
+        return {node.id: self.match_index[node] for node in recent}
 
     def begin_round(self) -> None:
         """Start a round of sends, in which followers at the same index share one message that is encoded once."""
@@ -198,7 +203,7 @@ class Replication:
                 transfer.answered(message["offset"], now)
             return
         if message["caught_up"]:
-            self._caught_up.add(node)
+            self._caught_up[node] = now
         next_index = message["next_node_idx"]
         if not 1 <= next_index <= last_index(self._log) + 1:
             if message["success"]:

@@ -256,5 +256,5 @@ class RaftThread:
         reason = f"the key service of {self.node} has {how}"
         self._end_reason = reason
         self._refuse_queued_calls()
-        self.replica.calls.end_all(reason)
+        self.replica.end_calls(reason)
         self._wakeups.close()

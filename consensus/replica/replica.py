@@ -34,6 +34,7 @@ from quorate.consensus.raft.membership import MEMBERSHIP
 from quorate.consensus.raft.raft_node import RaftNode
 from quorate.consensus.replica.group_commit import GATHER_S, REGULAR_URGENT, Call, GroupCommit
 from quorate.consensus.replica.leases import CHECK_EVERY_S, LeaseTracker, OwnLease
+from quorate.consensus.replica.quorum_check import QuorumCheck
 from quorate.consensus.replica.snapshot_job import SnapshotJob
 from quorate.consensus.replica.state_hashes import StateHashes
 from quorate.consensus.storage.directory import Storage
@@ -68,6 +69,7 @@ class Replica:
         self._contacts = environment.contacts
         self.ledger = LedgerMachine() if ledger is None else ledger
         self.calls = GroupCommit(environment.rng.getrandbits(62))  # the argument is this process's random ID
+        self._quorum_check = QuorumCheck(self.calls)
         self.hashes = StateHashes(node)
         self.lease = OwnLease(config.lease_s)
         self.status = b""  # the application's status, sent to the peers in every ping
@@ -82,7 +84,7 @@ class Replica:
         self._is_opening_session = self._is_logging_voters = False
         # The previous process renewed its lease before this one started, so that lease has ended by this time.
         self._previous_lease_ends_at = clock() + config.lease_s if config.outwaits_previous_session else float("-inf")
-        self._renew_at = self._check_at = self._ping_at = float("-inf")
+        self._renew_at = self._check_at = self._ping_at = self._ask_leader_at = float("-inf")
         self.snapshots = SnapshotJob(storage.snapshots, background, config, now=clock())
         snapshot = storage.snapshots.newest()
         if snapshot is not None:
@@ -96,7 +98,15 @@ class Replica:
 
     def add(self, call: Call) -> None:
         """Queue a call."""
-        self.calls.add(call)
+        if call.is_membership_change:
+            self._quorum_check.hold(call, self.raft.library.last_applied, self._clock())
+        else:
+            self.calls.add(call)
+
+    def end_calls(self, reason: str) -> None:
+        """End all calls at shutdown."""
+        self._quorum_check.release_all()
+        self.calls.end_all(reason)
 
     def repeat(self, call_id: str, call: Call) -> None:
         """Resend the entry of the earlier call `call_id`, whose outcome is unknown. `call` receives the answer."""
@@ -110,6 +120,8 @@ class Replica:
         """Run one tick, waiting at most `wait_s` for a message."""
         now = self._clock()
         self.calls.expire(now)  # first, so that a paused process does not propose calls that have timed out
+        if self._quorum_check:
+            self._check_held_changes(now)
         if self.raft.library.leader() is not None:
             self._open_or_renew_session(now)
             for command in self.calls.propose(now, int(self._wall_clock() * 1000)):
@@ -145,7 +157,7 @@ class Replica:
             if applied.proposer == self.calls.proposer:
                 self.calls.answered(applied.seq, applied.answers, self._clock())
             if command.startswith(MEMBERSHIP):
-                self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
+                self._end_membership_changes()
         self.hashes.applied(index, self.ledger.hash)
         self.snapshots.applied(len(command))
 
@@ -155,7 +167,7 @@ class Replica:
         for seq, answers in self.ledger.stored_answers(self.calls.proposer).items():
             self.calls.answered(seq, answers, self._clock())
         # The snapshot may include membership changes.
-        self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
+        self._end_membership_changes()
 
     def has_applied_membership_change(self) -> bool:
         return bool(self.ledger.members.voters)
@@ -180,13 +192,16 @@ class Replica:
         now = self._clock()
         if message["type"] == "pong":
             self.round_trips_ms[peer] = (now - message["at"]) * 1000
+            if self._quorum_check and peer == self.raft.library.leader():
+                self._on_leader_progress(messages.progress_of(message))
             return
         self.peer_status[peer] = (now, message["status"])
         for index, state_hash in messages.hashes_of(message):
             self.hashes.record(peer, index, state_hash)
         if type(leader := message.get("leader")) is str and leader:
             self.raft.look_for_group([leader], now)
-        self._links.send(peer, {"type": "pong", "at": message["at"]})
+        progress = self.raft.proposals.prepare_change(messages.nodes_of(message.get("candidates")) or ())
+        self._links.send(peer, {"type": "pong", "at": message["at"], "progress": progress})
 
     def _load(self, snapshot: Snapshot) -> None:
         """Load a verified snapshot. Raise `DataDirectoryError` if an incompatible version wrote it."""
@@ -208,6 +223,28 @@ class Replica:
         if (protocol := self.ledger.protocol_min) > self._protocol_min:
             self._protocol_min = protocol
             self._links.require(protocol)
+
+    # -- membership changes
+
+    def _check_held_changes(self, now: float) -> None:
+        """Refuse the overdue changes, and get the leader's progress report for the others."""
+        self._quorum_check.expire(now)
+        if self.raft.library.is_leader():
+            self._quorum_check.on_progress(self.raft.proposals.prepare_change(self._quorum_check.candidates()))
+        elif now >= self._ask_leader_at and (leader := self.raft.library.leader()) is not None:
+            self._ask_leader_at = now + self.config.heartbeat_s
+            self._send_pings([leader], now)
+
+    def _on_leader_progress(self, progress: dict[str, int] | None) -> None:
+        if progress is None:  # a leader before 0.7 reports nothing, and checks only the node that it adds
+            nodes = (self.node, *self.raft.library.connected(), *self._quorum_check.candidates())
+            progress = dict.fromkeys(nodes, self.raft.library.last_applied)
+        if progress:  # otherwise the peer is no longer the leader
+            self._quorum_check.on_progress(progress)
+
+    def _end_membership_changes(self) -> None:
+        self._quorum_check.release_all()
+        self.calls.end_membership_changes(self.ledger.members.voters, self._clock())
 
     # -- this node's session, and the leases of all sessions
 
@@ -292,6 +329,7 @@ class Replica:
             "opcode": NEWEST_OPCODE,
             "leader": self.raft.library.leader() or "",
             "group": self.raft.agreement.own_view().plain(),
+            "candidates": self._quorum_check.candidates(),
         }
         for peer in peers:
             self._links.send(peer, ping)

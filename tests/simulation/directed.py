@@ -290,10 +290,25 @@ def a7d_a_removal_that_arrives_after_the_return_is_dropped(scenario: Scenario) -
     _expect_whole_group(scenario)
 
 
+def a7e_a_removal_does_not_cost_the_quorum(scenario: Scenario) -> None:
+    """A7e: one of three voters is silent, and the leader receives a proposal to remove a healthy one."""
+    leader = scenario.leader()
+    healthy, silent = scenario.others(leader)
+    silent.pause()
+    scenario.advance(1.0)
+    _ask_for_removal(scenario, healthy, healthy)
+    scenario.advance(CALL_S + 1.0)
+    scenario.committed(scenario.notes(leader, 1))
+    silent.resume()
+
+
 def _ask_for_removal(scenario: Scenario, asked: SimNode, leaving: SimNode) -> CallRecord:
+    """Propose a removal without the proposer's own check, as a version before 0.7 does."""
     everybody = set(scenario.cluster.nodes)
     removal = operations.change_group(everybody, everybody - {leaving.name})
-    return scenario.cluster.workload.call(asked, "change group", removal, CALL_S)
+    record = scenario.cluster.workload.call(asked, "change group", removal, CALL_S)
+    asked.replica._quorum_check.release_all()
+    return record
 
 
 def _remove_and_add(scenario: Scenario, leader: SimNode, leaving: SimNode) -> None:
@@ -562,6 +577,7 @@ SCENARIOS: dict[str, tuple[Callable[[Scenario], None], int]] = {  # (script, num
     "A7b": (a7b_a_restarted_group_is_the_last_in_its_log, 3),
     "A7c": (a7c_a_removal_that_two_nodes_propose_is_not_repeated_after_the_return, 5),
     "A7d": (a7d_a_removal_that_arrives_after_the_return_is_dropped, 5),
+    "A7e": (a7e_a_removal_does_not_cost_the_quorum, 3),
     "A8": (a8_a_vote_that_comes_twice_is_one_vote, 5),
     "B6": (b6_a_torn_write_does_not_restore_an_old_vote, 3),
     "B2": (b2_a_snapshot_costs_no_entries, 3),

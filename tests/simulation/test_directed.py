@@ -23,6 +23,7 @@ BREAKS = {  # scenario -> the invariant that its mutant violates
     "A7b": "I14",
     "A7c": "I14",
     "A7d": "I14",
+    "A7e": "I16",
     "A8": "I1",
     "B2": "I15",
     "B6": "I15",

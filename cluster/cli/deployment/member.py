@@ -81,6 +81,8 @@ def remove(
 ) -> None:
     """Remove a node from the Raft group, whether or not it is running. Stop the node afterward.
 
+    The change is refused unless a quorum of the remaining voters is connected.
+
     In Python, use `Client.remove_member`.
     """
     group = client.remove_member(node, timeout_s)

@@ -86,7 +86,7 @@ class MemberMethods(BlockingCalls):
             The peer addresses of the members after the change.
 
         Raises:
-            Refused: The address is invalid.
+            Refused: The address is invalid, or the change would cost the quorum.
         """
         return self._run(self._conversation.ask("AddMember", self._or_default(timeout_s), node=node))
 
@@ -103,7 +103,7 @@ class MemberMethods(BlockingCalls):
             The peer addresses of the members after the change.
 
         Raises:
-            Refused: The address is invalid, or the node is the last member.
+            Refused: The address is invalid, the node is the last member, or the change would cost the quorum.
         """
         return self._run(self._conversation.ask("RemoveMember", self._or_default(timeout_s), node=node))
 

@@ -90,6 +90,10 @@ def changes_of_lagging_proposers() -> None:
     membership.refusal = lambda change, **known: refusal(change, **{**known, "proposer_lags": False})
 
 
+def changes_ignore_absent_voters() -> None:
+    membership.quorum_refusal = lambda voters, ready: None
+
+
 def group_counts_when_applied() -> None:
     """At startup, take the membership from the snapshot and ignore later changes in the log."""
     read = binding.load_membership_history

@@ -43,6 +43,7 @@ MUTANTS = {
     "A7b": Mutant("a restarted node takes the group of its snapshot, not of its log", raft.group_counts_when_applied),
     "A7c": Mutant("a change of the group is repeated after another one", calls.overtaken_changes_are_repeated),
     "A7d": Mutant("a change counts that was sent before the last one", raft.changes_of_lagging_proposers),
+    "A7e": Mutant("the leader accepts a change that costs the quorum", raft.changes_ignore_absent_voters),
     "A8": Mutant("votes are counted, not voters", raft.votes_not_voters),
     "A9": Mutant("a stale leader is not told, and waits 30 s", raft.stale_leaders_are_not_notified),
     "A10": Mutant("no pre-vote", raft.no_pre_vote),

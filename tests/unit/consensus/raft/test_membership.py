@@ -32,6 +32,7 @@ def why_not(asked: MembershipChange, **changes: Any) -> str | None:
         "proposer_lags": False,
         "leader": "a",
         "missing_entries": {"d": 0},
+        "responsive": {*GROUP, "d"},
     }
     return refusal(asked, **{**situation, **changes})
 
@@ -54,6 +55,8 @@ def test_a_node_that_has_caught_up_is_added_and_a_member_removed() -> None:
         (change(after=(*GROUP, "d", "e")), {"missing_entries": {"d": 0, "e": 0}}, "one node at a time"),
         (change(after=("a", "b", "d")), {}, "one node at a time"),
         (change(after=GROUP), {"group": ("a", "b")}, "the members are now a, b"),
+        (change(after=("a", "b")), {"responsive": {"a", "c"}}, "cost the quorum"),
+        (change(), {"responsive": {"a", "b"}}, "cost the quorum"),
         (change(after=("b", "c")), {}, "must transfer leadership"),
         (change(before=("a",), after=()), {"group": ("a",)}, "one node at a time"),
     ],
