@@ -27,6 +27,7 @@ RETRY_S = 2.0  # the least time between two calls, and the lifetime of the place
 PLACEHOLDER = "unavailable"
 MILLISECONDS_MIN = 1e11  # as seconds, this is the year 5138
 TOKEN = re.compile(r"[A-Za-z0-9._~+/-]+=*")  # RFC 7628
+EXTENSION_NAME, PRINTABLE = re.compile(r"(?!auth$)[A-Za-z]+"), re.compile(r"[ -~]*")  # RFC 7628
 LIBRARY_MIN = (2, 13)  # earlier versions call back only while a client is polled
 LOG_AGAIN_S = 60.0
 
@@ -40,12 +41,13 @@ class TokenSource:
         self._name = name
         self._function = function
         self.failure = ""
-        self._token, self._renew_at, self._log_at = ("", 0.0), 0.0, 0.0  # times are Unix seconds
+        self._token: tuple[Any, ...] = ("", 0.0)
+        self._renew_at = self._log_at = 0.0  # times are Unix seconds
         self._lock = threading.Lock()
         self._call: threading.Thread | None = None
 
-    def __call__(self, _config: str = "") -> tuple[str, float]:
-        """Return a token and its expiry time. This is the `oauth_cb` of a client."""
+    def __call__(self, _config: str = "") -> tuple[Any, ...]:
+        """Return a token, its expiry time, and any principal and extensions. This is the `oauth_cb` of a client."""
         with self._lock:
             if time.time() >= self._renew_at and not (self._call and self._call.is_alive()):
                 self._call = threading.Thread(target=self._renew, name="kafka-token", daemon=True)
@@ -65,11 +67,16 @@ class TokenSource:
             frame = traceback.extract_tb(error.__traceback__)[-1]
             return self._fail(f"raised {type(error).__name__} at {frame.filename}:{frame.lineno}")
         match answer:
-            case [str(token), int(expiry) | float(expiry)] if TOKEN.fullmatch(token) and math.isfinite(expiry):
+            case [str(token), int(expiry) | float(expiry), *rest] if TOKEN.fullmatch(token) and math.isfinite(expiry):
                 now, expires_at = time.time(), expiry / 1000 if expiry >= MILLISECONDS_MIN else float(expiry)
                 if expires_at <= now + 1:
                     return self._fail("returned an expiry time that has passed: return a Unix time, not a duration")
-                self._token, self._renew_at, self.failure = (token, expires_at), (now + expires_at) / 2, ""
+                if not _is_valid_identity(rest):
+                    return self._fail(
+                        "may return only a principal and a dict of extensions after the expiry: use a string for the "
+                        "principal, letters for each name (not `auth`), and printable ASCII for each value"
+                    )
+                self._token, self._renew_at, self.failure = (token, expires_at, *rest), (now + expires_at) / 2, ""
             case _:
                 self._fail("must return a bearer token and its expiry as a Unix time")
 
@@ -78,6 +85,23 @@ class TokenSource:
         if time.monotonic() >= self._log_at:
             self._log_at = time.monotonic() + LOG_AGAIN_S
             _log.error("no_kafka_token why=%s", self.failure)
+
+
+def _is_valid_identity(parts: list[Any]) -> bool:
+    """Return whether the client library accepts these parts after a token's expiry."""
+    match parts:
+        case [str(principal)]:
+            return principal.isprintable()
+        case [str(principal), dict(extensions)]:
+            return principal.isprintable() and all(
+                isinstance(name, str)
+                and isinstance(value, str)
+                and EXTENSION_NAME.fullmatch(name)
+                and PRINTABLE.fullmatch(value)
+                for name, value in extensions.items()
+            )
+        case _:
+            return not parts
 
 
 @cache
