@@ -9,6 +9,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaException, Message, Producer
 from confluent_kafka.admin import AdminClient
 
+from quorate.cluster.kafka.access import client_disposal
 from quorate.cluster.kafka.access.token_function import with_tokens
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Unavailable
@@ -21,18 +22,18 @@ BATCH_RECORDS = 2_000
 def new_consumer(kafka: KafkaAccess | str, group: str, properties: Mapping[str, Any]) -> Consumer:
     """Return a consumer that never joins `group`, and commits nothing by itself. It is silent by default."""
     own = {"group.id": group, "enable.auto.commit": False, "log_level": 0, **properties}
-    return Consumer(with_tokens(KafkaAccess.of(kafka).consumer(own)))
+    return client_disposal.Consumer(with_tokens(KafkaAccess.of(kafka).consumer(own)))
 
 
 def new_admin(kafka: KafkaAccess | str, properties: Mapping[str, Any] | None = None) -> AdminClient:
     """Return an admin client whose metadata requests create no topics. It is silent by default."""
     own = {"log_level": 0, "allow.auto.create.topics": False, **(properties or {})}
-    return AdminClient(with_tokens(KafkaAccess.of(kafka).client(own)))
+    return client_disposal.AdminClient(with_tokens(KafkaAccess.of(kafka).client(own)))
 
 
 def new_producer(kafka: KafkaAccess, properties: Mapping[str, Any], fixed: Mapping[str, Any] | None = None) -> Producer:
     """Return a producer. The operator's properties override `properties`, but not `fixed`."""
-    return Producer(with_tokens({**kafka.client(properties), **(fixed or {})}))
+    return client_disposal.Producer(with_tokens({**kafka.client(properties), **(fixed or {})}))
 
 
 def next_messages(consumer: Consumer, timeout_s: float) -> list[Message]:

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 
 from confluent_kafka import Producer
 
+from quorate.cluster.kafka.access import client_disposal
+
 
 class MockBroker:
     """librdkafka's in-process broker, for the demo only: it forgets everything when this process ends.
@@ -20,7 +22,9 @@ class MockBroker:
 
     def start(self) -> str:
         """Start the broker, and return its bootstrap address on loopback."""
-        self._owner = Producer({"test.mock.num.brokers": 1, "log_level": 2, "bootstrap.servers": "unused"})
+        self._owner = client_disposal.Producer(
+            {"test.mock.num.brokers": 1, "log_level": 2, "bootstrap.servers": "unused"}
+        )
         metadata = self._owner.list_topics(timeout=10)
         for topic in self._topics:
             self._owner.list_topics(topic, timeout=10)

@@ -7,8 +7,8 @@ operator wrote them, each is tried in a client of its own, which has no broker a
 from __future__ import annotations
 
 from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient
 
+from quorate.cluster.kafka.access import client_disposal
 from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, TOKEN_FUNCTION, KafkaAccess, is_quoted
 
 NOT_ONE_PROPERTY = "Failed to create"  # starts the library's errors about a combination of properties
@@ -44,7 +44,7 @@ def advice_on_quotes(access: KafkaAccess) -> str:
 def _rejection(name: str, value: str) -> str:
     """Return the library's objection to a single property, or ""."""
     try:
-        AdminClient({"log_level": 0, name: value})
+        client_disposal.AdminClient({"log_level": 0, name: value})
     except KafkaException as error:
         why: str = error.args[0].str()
         return "" if why.startswith(NOT_ONE_PROPERTY) else why.strip()

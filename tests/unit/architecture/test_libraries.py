@@ -52,7 +52,7 @@ def test_admin_calls_that_can_crash_the_process_are_avoided(question: str, homes
 
 
 def test_every_consumer_gets_the_pinned_group_protocol() -> None:
-    calls = [line for file in FILES for line in (ROOT / file).read_text().splitlines() if " Consumer(" in line]
+    calls = [line for file in FILES for line in (ROOT / file).read_text().splitlines() if ".Consumer(" in line]
     assert calls
     assert [line for line in calls if ".consumer(" not in line] == []
 
@@ -61,3 +61,8 @@ def test_no_request_lists_all_topics_of_a_shared_kafka() -> None:
     without_topic = re.compile(r"\.list_topics\(\s*(\)|timeout=|None)")
     listing = [file for file in FILES if without_topic.search((ROOT / file).read_text())]
     assert listing == ["cluster/kafka/access/mock_broker.py"]  # the demo's own broker
+
+
+def test_every_kafka_client_is_safe_from_the_garbage_collector() -> None:
+    direct = re.compile(r"(?<!class )(?<!client_disposal\.)\b(AdminClient|Consumer|Producer)\(")
+    assert [file for file in FILES if direct.search((ROOT / file).read_text())] == []
