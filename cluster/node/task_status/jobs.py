@@ -44,7 +44,8 @@ class Jobs:
         found: dict[int, bytes] = {}
         self._read_dependents(found, time.monotonic() + timeout_s, bool)
         self._catch_up()
-        return job_graph.all_dependents(keys, self._unfinished(found), self._ledger)
+        # A task that has finished during the search still leads to its dependents.
+        return job_graph.all_dependents(keys, found, self._ledger)
 
     def direct_dependents(self, key: int, *, timeout_s: float) -> DependentsView:
         """Return the tasks that wait for `key`, as far as they were found in time."""
