@@ -255,7 +255,7 @@ class KeyService(KeyCalls, KeyReads):
 
     @property
     def certificate_ends(self) -> datetime | None:
-        """The expiry time of the certificate that this node presents to peers, or `None` without TLS."""
+        """The earliest expiry time of this node's peer certificate and the CAs above it, or `None` without TLS."""
         identity = None if self._raft is None else self._raft.links.identity
         return None if identity is None else identity.ends
 

@@ -144,7 +144,11 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
     yield _labelled("quorate_problem", text, "about action reason level", problems)
     if node.certificate_ends is not None:
         end = datetime.fromisoformat(node.certificate_ends).timestamp()
-        yield _gauge("quorate_certificate_expiry_timestamp_seconds", "Expiry time of this node's certificate.", end)
+        yield _gauge(
+            "quorate_certificate_expiry_timestamp_seconds",
+            "Earliest expiry of this node's certificate and its CA.",
+            end,
+        )
 
 
 def _connected(node: NodeView) -> int:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import ssl
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -18,6 +19,7 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.certified_names import certified_names, identifies, remedy
+from quorate.consensus.transport.chain_expiry import Expiry, chain_expiry
 from quorate.consensus.transport.stream import Cipher
 
 
@@ -104,7 +106,7 @@ def tls_contexts(files: TlsFiles, node: str) -> TlsContexts:
 
 
 def certificate_end(files: TlsFiles, node: str) -> datetime:
-    """Validate a node's TLS files and return the expiry time of its certificate.
+    """Validate a node's TLS files and return the earliest expiry time of its certificate and the CAs above it.
 
     Args:
         files: The node's TLS files.
@@ -114,7 +116,16 @@ def certificate_end(files: TlsFiles, node: str) -> datetime:
         CertificateError: The files are missing, expired, inconsistent, or issued for another node.
     """
     tls_contexts(files, node)
-    return load_certificate(files.certificate, f"the certificate of node {node}").not_valid_after_utc
+    return earliest_expiry(files).at
+
+
+def earliest_expiry(files: TlsFiles) -> Expiry:
+    """Return the first expiry among the certificate and the CAs above it. Raises `CertificateError`."""
+    others: dict[x509.Certificate, Path] = {}
+    for path in (files.certificate, files.ca):
+        with suppress(ValueError, x509.InvalidVersion):  # OpenSSL accepts some bundles that this parser does not
+            others |= dict.fromkeys(x509.load_pem_x509_certificates(read(path, "a certificate file")), path)
+    return chain_expiry(load_certificate(files.certificate, "the node's certificate"), files.certificate, others)
 
 
 def describe_tls_error(error: ssl.SSLError, who: str) -> str:

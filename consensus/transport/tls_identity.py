@@ -1,8 +1,8 @@
 """Holds this node's TLS contexts, and reloads them when the certificate files change.
 
 New connections use the new files, and existing ones continue. If the files are unusable, for example while they are
-being copied one by one, the old ones stay in effect. From 30 days before the certificate expires, a warning is logged
-daily.
+being copied one by one, the old ones stay in effect. From 30 days before the certificate or its CA expires, a warning
+is logged daily.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import logging
 from datetime import UTC, datetime, timedelta
 
 from quorate.consensus.errors import CertificateError
-from quorate.consensus.transport.certificates import TlsFiles, load_certificate, tls_contexts
+from quorate.consensus.transport.certificates import TlsFiles, earliest_expiry, tls_contexts
 
 EXPIRES_SOON = timedelta(days=30)
 CHECK_EVERY_S = 10.0
@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 class TlsIdentity:
     """This node's current TLS contexts. The constructor raises `CertificateError` if the files are unusable.
 
-    Only the Raft thread may use it, except that any thread may read `ends`, the certificate's expiry time.
+    Only the Raft thread may use it, except that any thread may read `ends`.
     `contexts` is for new connections, and is replaced when the files are renewed.
     """
 
@@ -32,10 +32,15 @@ class TlsIdentity:
         self._node = node
         self.contexts = tls_contexts(files, node)
         self._last_contents = files.contents()
-        self.ends = load_certificate(files.certificate, "").not_valid_after_utc
+        self._expiry = earliest_expiry(files)
         self._check_at = now
         self._warn_at = now
         self.check_files(now)
+
+    @property
+    def ends(self) -> datetime:
+        """The earliest expiry time of the certificate and the CAs above it."""
+        return self._expiry.at
 
     def check_files(self, now: float) -> None:
         """Reload changed files and warn about a near expiry. This acts at most once per `CHECK_EVERY_S`."""
@@ -49,18 +54,19 @@ class TlsIdentity:
                 self._reload()
         if now >= self._warn_at and self.ends - datetime.now(UTC) < EXPIRES_SOON:
             self._warn_at = now + WARN_EVERY_S
+            advice = (
+                "renew or replace the CA, then reissue the certificates and distribute the new ca.crt"
+                if self._expiry.is_ca
+                else f"renew it at its issuer, or with `quorate certs node {self._node} --overwrite`"
+            )
             _log.warning(
-                "certificate_expires_soon %s on %s UTC: renew it at its issuer, or with "
-                "`quorate certs node %s --overwrite`",
-                self._files.certificate,
-                f"{self.ends:%Y-%m-%d %H:%M}",
-                self._node,
+                "certificate_expires_soon %s on %s UTC: %s", self._expiry.file, f"{self.ends:%Y-%m-%d %H:%M}", advice
             )
 
     def _reload(self) -> None:
         try:
             self.contexts = tls_contexts(self._files, self._node)
-            self.ends = load_certificate(self._files.certificate, "").not_valid_after_utc
+            self._expiry = earliest_expiry(self._files)
         except CertificateError as error:
             _log.warning("certificate_not_renewed: %s; still using the old certificate", error)
             return

@@ -140,7 +140,7 @@ groups:
         expr: quorate_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew it with `quorate certs node`."
+          summary: "The certificate or CA of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}. Renew the file that its log names in `certificate_expires_soon`."
 
       - alert: QuorateDiskIsSlow
         expr: rate(quorate_ledger_flush_seconds_sum[5m]) / rate(quorate_ledger_flush_seconds_count[5m]) > 0.1

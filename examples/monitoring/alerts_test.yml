@@ -266,7 +266,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: quorate, instance: n1}
             exp_annotations:
-              summary: "The certificate of n1 expires in 1d 0h 0m 0s. Renew it with `quorate certs node`."
+              summary: "The certificate or CA of n1 expires in 1d 0h 0m 0s. Renew the file that its log names in `certificate_expires_soon`."
 
   - name: a disk takes more than 100 ms to flush
     interval: 1m

@@ -195,8 +195,9 @@ def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:
         expires_at = datetime.fromisoformat(machine.certificate_ends)
         if expires_at - now < CERTIFICATE_SOON:
             yield finding(
-                f"the node's certificate {'expired' if expires_at <= now else 'expires'} on {expires_at:%Y-%m-%d}: "
-                "renew it at its issuer, or with `quorate certs node`; the node loads it without a restart",
+                f"the node's certificate or its CA {'expired' if expires_at <= now else 'expires'} on {expires_at:%Y-%m-%d}: "
+                "renew the file that `certificate_expires_soon` names in the node's log, at its issuer or with "
+                "`quorate certs`; the node loads it without a restart",
                 is_wrong=expires_at <= now,
             )
 

@@ -114,7 +114,7 @@ class NodeView:
         lanes: The load of each lane.
         peers: The members, as this node sees them.
         counters: Event counters since the node started, by name.
-        certificate_ends: When its peer certificate expires (ISO 8601), or `None` without TLS between nodes.
+        certificate_ends: When its peer certificate or CA expires (ISO 8601), or `None` without TLS between nodes.
         drain: A `DrainState` value.
         why_not_ready: Why the node is not ready. Empty if it is ready or runs version 0.1.
         ledger_lost_ms: When a lost ledger was replaced, in milliseconds since the Unix epoch, if that happened within
@@ -172,7 +172,7 @@ class MachineView:
         memory_max_bytes: The corresponding memory limit.
         cores: The number of CPU cores available to the node.
         shared: The settings that must be the same on all nodes, by name.
-        certificate_ends: When its peer certificate expires (ISO 8601), or `None`.
+        certificate_ends: When its peer certificate or CA expires (ISO 8601), or `None`.
         kafka_trouble: Why the node cannot use Kafka, or empty if it can.
         topics: Problems with Kafka topics.
         sources: Problems with handler sources.

@@ -16,6 +16,7 @@ HOMES = {  # library -> the files, or folders, that may import it
     "cryptography": (
         "consensus/transport/authority.py",
         "consensus/transport/certificates.py",
+        "consensus/transport/chain_expiry.py",
         "executor/handlers/plugins/trust.py",
     ),
     "cronsim": ("cluster/node/schedules/fire_times.py",),

@@ -5,16 +5,24 @@ from __future__ import annotations
 import logging
 import stat
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, PrivateFormat
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, NoEncryption, PrivateFormat
 
 from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.authority import make_authority, make_node_certificate, make_worker_certificate
-from quorate.consensus.transport.certificates import TlsFiles, certified_uris, load_certificate, tls_contexts
+from quorate.consensus.transport.certificates import (
+    TlsFiles,
+    certificate_end,
+    certified_uris,
+    load_certificate,
+    tls_contexts,
+)
 from quorate.consensus.transport.tls_identity import WARN_EVERY_S, TlsIdentity
 
 pytestmark = pytest.mark.unit
@@ -167,3 +175,35 @@ def test_a_worker_gets_a_certificate_that_makes_it_no_node(tmp_path: Path) -> No
     for name in ("", "a b", "../w1", NODE):
         with pytest.raises(CertificateError, match="not a valid worker name"):
             make_worker_certificate(tmp_path, name)
+
+
+@pytest.mark.parametrize(
+    ("root_days", "intermediate_days", "days", "file"),
+    [([5], 200, 5, "ca.crt"), ([200], 7, 7, "tls.crt"), ([5, 200], 200, 20, "tls.crt")],
+    ids=["root", "intermediate", "renewed root"],
+)
+def test_the_earliest_expiry_in_the_chain_is_reported(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture, root_days: list[int], intermediate_days: int, days: int, file: str
+) -> None:
+    now, node = datetime.now(UTC).replace(microsecond=0), "localhost:7000"
+    keys = {name: ec.generate_private_key(ec.SECP256R1()) for name in ("unrelated", "root", "intermediate", "leaf")}
+
+    def issue(name: str, issuer: str, valid_days: int) -> bytes:
+        names = (x509.Name.from_rfc4514_string(f"CN={one}") for one in (issuer, name))
+        builder = x509.CertificateBuilder(*names, keys[name].public_key(), valid_days)
+        builder = builder.not_valid_before(now - timedelta(1)).not_valid_after(now + timedelta(valid_days))
+        builder = builder.add_extension(x509.BasicConstraints(name != "leaf", None), critical=True)
+        builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName("localhost")]), critical=False)
+        return builder.sign(keys[issuer], SHA256()).public_bytes(Encoding.PEM)
+
+    roots = b"".join(issue("root", "root", each) for each in root_days)
+    (tmp_path / "ca.crt").write_bytes(issue("unrelated", "unrelated", 1) + roots)
+    (tmp_path / "tls.crt").write_bytes(
+        issue("leaf", "intermediate", 20) + issue("intermediate", "root", intermediate_days)
+    )
+    (tmp_path / "tls.key").write_bytes(keys["leaf"].private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    files = TlsFiles.of_node(tmp_path, node)
+
+    assert TlsIdentity(files, node, now=0.0).ends == certificate_end(files, node) == now + timedelta(days)
+    assert f"certificate_expires_soon {tmp_path / file}" in caplog.text
+    assert ("the CA" in caplog.text) == (days < 20)
