@@ -16,7 +16,7 @@ resultTtlSeconds: 86400
 
 voters:
   count: 3 # 1, 3, 5 or 7; each needs a machine of its own
-  shrink: false # allows a lower count, after `quorate member remove`
+  shrink: false # allows a lower count once, after `quorate member remove`
   requireZones: false # leave a voter pending instead of spreading unevenly over zones
   scaleGuard: true # a cluster-scoped policy that refuses to scale below the count
   storage: 10Gi # this and the class cannot be changed by an upgrade
@@ -41,6 +41,7 @@ workers: {}
 #    pod: {nodeSelector: {pool: tasks}}
 #    container: {envFrom: [{secretRef: {name: shop}}]}
 #    # With KEDA and `monitoring`, in place of replicas: one worker for each workSeconds of work of these handlers.
+#    # With min: 0, add fallback: 1, the least number of workers while Prometheus fails (KEDA 2.17 or later).
 #    autoscaling: {prometheus: "http://prometheus.monitoring:9090", handlers: "resize|transcode", min: 1, max: 20, workSeconds: 60}
 
 # Helm generates the certificate and the tokens, unless you name their source.
@@ -74,3 +75,4 @@ strimzi: # KafkaTopics, and a KafkaUser named NAMESPACE-NAME
   namespace: "" # that Strimzi watches; by default the release's
   replicas: 3
   authentication: scram-sha-512 # or tls; "" creates no user
+  acls: true # false unless the Kafka resource has an authorization that manages ACLs, such as type: simple

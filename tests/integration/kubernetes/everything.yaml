@@ -28,7 +28,7 @@ workers:
     container:
       env: [{name: MODEL, value: large}, {name: XDG_CACHE_HOME, value: /models}]
       volumeMounts: [{name: models, mountPath: /models}]
-    autoscaling: {prometheus: "http://prometheus:9090", handlers: 'models\..*@gpu', min: 0, max: 20}
+    autoscaling: {prometheus: "http://prometheus:9090", handlers: 'models\..*@gpu', min: 0, fallback: 1, max: 20}
 tls: {issuerRef: {name: shop-ca, kind: Issuer}}
 backup: {claim: backups}
 monitoring: {enabled: true, labels: {release: prometheus}}

@@ -60,6 +60,12 @@ def install_everything(kube, definitions):
     kube.run(f"helm install {release}")
     assert "could cost the quorum" in kube.run(f"helm upgrade {release} --set voters.count=3", is_refused=True)
     kube.run(f"helm upgrade {release} --set voters.count=3,voters.shrink=true")
+    # The value stays in the release, but allows nothing further.
+    reusing = f"helm upgrade tasks {CHART} --namespace staging --reuse-values"
+    assert "earlier upgrade" in kube.run(f"{reusing} --set voters.count=1", is_refused=True)
+    voters = kube.run("kubectl get statefulset -n staging -o name").strip()
+    patch = f"""kubectl patch -n staging {voters} -p '{{"spec": {{"replicas": 1}}}}' --dry-run=server 2>&1 || true"""
+    until(lambda: "could cost the quorum" in kube.run(patch), "the policy is in force")
 
 
 def main(folder, definitions):

@@ -100,7 +100,7 @@ def test_releases_share_neither_topics_nor_cluster_scoped_names():
         resources = render(EXAMPLE, release=release, namespace=namespace)
         [options] = [options_of(each) for (kind, _), each in resources.items() if kind == "StatefulSet"]
         assert "--strict-takeover" in options
-        prefixes.add(options["--prefix"].replace("$(NAMESPACE)", namespace))
+        prefixes.add(options["--prefix"].replace("$(VOTERS_NAMESPACE)", namespace))
         policies |= {name for kind, name in resources if kind == "ValidatingAdmissionPolicy"}
     assert len(prefixes) == len(policies) == 3
 
@@ -164,3 +164,28 @@ def test_the_schema_and_the_default_values_have_the_same_names():
     schema = json.loads((FOLDER / "chart/values.schema.json").read_text())["properties"]
     defaults = yaml.safe_load((FOLDER / "chart/values.yaml").read_text())
     assert set(defaults) == set(schema) - {"global", "enabled"}  # which a parent chart passes
+
+
+def test_a_users_namespace_variable_does_not_change_the_voters_addresses():
+    own = 'workers.shop.container.env=[{"name": "NAMESPACE", "value": "billing"}]'
+    variables = {}
+    for each in pod_of(render(EXAMPLE, "--set-json", own)["Deployment", "quorate-workers-shop"])["containers"][0][
+        "env"
+    ]:
+        value = each.get("value", "shop" if "metadata.namespace" in str(each) else "")
+        for name, earlier in variables.items():  # Kubernetes expands only the variables that come earlier
+            value = value.replace(f"$({name})", earlier)
+        variables[each["name"]] = value
+    assert variables["NAMESPACE"] == "billing"
+    assert variables["QUORATE_API"].startswith("quorate-0.quorate.shop.svc:7001,")
+
+
+@pytest.mark.parametrize(("value", "has_acls"), [("false", False), ("null", True)])
+def test_the_kafka_user_has_acls_unless_they_are_turned_off(value, has_acls):
+    user = render(EVERYTHING, "--set", f"strimzi.cluster=main,strimzi.acls={value}")["KafkaUser", "shop-quorate"]
+    assert ("authorization" in user["spec"]) == has_acls
+
+
+def test_the_fallback_starts_workers_without_metrics_and_stops_none():
+    scaled = render(EVERYTHING, "--set", "workers.gpu.autoscaling.fallback=2")["ScaledObject", "quorate-gpu"]
+    assert scaled["spec"]["fallback"] == {"failureThreshold": 3, "replicas": 2, "behavior": "currentReplicasIfHigher"}

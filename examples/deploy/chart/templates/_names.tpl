@@ -13,7 +13,7 @@
 
 {{/* The domain of the voters' names, for a container that has "quorate.env". */}}
 {{- define "quorate.domain" -}}
-{{ include "quorate.name" . }}.$(NAMESPACE).svc
+{{ include "quorate.name" . }}.$(VOTERS_NAMESPACE).svc
 {{- end }}
 
 {{/* The comma-separated addresses of all voters. Takes (list ROOT PORT). */}}

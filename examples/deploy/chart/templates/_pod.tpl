@@ -2,6 +2,8 @@
 {{- define "quorate.env" -}}
 - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
 - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+{{- /* The chart does not refer to NAMESPACE, which an application may set for its own purposes. */}}
+- {name: VOTERS_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
 - {name: QUORATE_API, value: {{ include "quorate.addresses" (list (first .) 7001) | quote }}}
 - {name: XDG_CACHE_HOME, value: /tmp/cache} # the home directory is read-only
 - {name: QUORATE_CA, value: /etc/quorate/tls/ca.crt}

@@ -42,7 +42,7 @@ container:
     - --peers={{ include "quorate.addresses" (list . 7000) }}
     - --data-dir=/data/ledger
     - {{ printf "--kafka=%s" (join "," .Values.kafka.brokers) | quote }}
-    - --prefix={{ .Values.kafka.prefix | default (printf "$(NAMESPACE).%s" (include "quorate.name" .)) }}
+    - --prefix={{ .Values.kafka.prefix | default (printf "$(VOTERS_NAMESPACE).%s" (include "quorate.name" .)) }}
     - --strict-takeover
     - --acks=all
     - --tls-dir=/etc/quorate/tls

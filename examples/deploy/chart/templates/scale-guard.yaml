@@ -18,8 +18,11 @@ spec:
       expression: "int(oldObject.metadata.?annotations[?'quorate.io/voters'].orValue('{{ $count }}'))"
     - name: replicas
       expression: "has(object.spec.replicas) ? object.spec.replicas : 0"
+    # The annotation outlasts the upgrade that set it, so it allows only the count that is recorded with it.
     - name: shrinks
-      expression: "object.metadata.?annotations[?'quorate.io/shrink'].orValue('') == 'true'"
+      expression: >-
+        object.metadata.?annotations[?'quorate.io/shrink'].orValue('') == 'true' &&
+        variables.replicas >= int(object.metadata.?annotations[?'quorate.io/voters'].orValue('{{ $count }}'))
   validations:
     - expression: "variables.replicas == 0 || variables.replicas >= variables.voters || variables.shrinks"
       message: "fewer pods than voters could cost the quorum: scale a group of workers instead, or scale to 0 to stop the cluster"

@@ -42,6 +42,7 @@ metadata:
   labels: {{ $labels }}
 spec:
   authentication: {type: {{ .authentication }}}
+  {{- if ne (toString .acls) "false" }}
   authorization:
     type: simple
     acls:
@@ -50,6 +51,7 @@ spec:
         operations: [Describe, Read, Write, Delete, DescribeConfigs, AlterConfigs]
       - resource: {type: group, patternType: prefix, name: {{ $prefix }}.}
         operations: [Read]
+  {{- end }}
 {{- end }}
 {{- end }}
 {{- end }}

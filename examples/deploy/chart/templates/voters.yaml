@@ -1,9 +1,13 @@
 {{- $name := include "quorate.name" . }}
 {{- $labels := include "quorate.labels" (list . "voter") }}
 {{- $count := int .Values.voters.count }}
-{{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" "quorate.io/voters" "0" | int }}
+{{- $recorded := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "metadata" "annotations" dict }}
+{{- $before := get $recorded "quorate.io/voters" | int }}
 {{- if and (lt $count $before) (not .Values.voters.shrink) }}
 {{- fail (printf "voters.count was %d, and %d could cost the quorum: run `quorate member remove` for the last voters, then set voters.shrink=true" $before $count) }}
+{{- end }}
+{{- if and (lt $count $before) (eq (get $recorded "quorate.io/shrink") "true") }}
+{{- fail (printf "voters.shrink=true is left from an earlier upgrade, and %d voters could cost the quorum: upgrade with voters.count=%d and voters.shrink=false, run `quorate member remove` for the last voters, then repeat this upgrade with voters.shrink=true" $count $before) }}
 {{- end }}
 apiVersion: apps/v1
 kind: StatefulSet

@@ -65,6 +65,9 @@ spec:
   scaleTargetRef: {name: {{ $name }}}
   minReplicaCount: {{ dig "min" 1 . | int }}
   maxReplicaCount: {{ int .max }}
+  {{- with .fallback }}
+  fallback: {failureThreshold: 3, replicas: {{ int . }}, behavior: currentReplicasIfHigher}
+  {{- end }}
   triggers:
     - type: prometheus
       metadata:
