@@ -18,7 +18,6 @@ from concurrent.futures import Future, wait
 from contextlib import suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
-from weakref import WeakKeyDictionary
 
 import grpc
 import grpc.aio
@@ -131,37 +130,45 @@ class Channels:
 
 
 class AsyncChannels:
-    """The asyncio version of `Channels`. Each event loop has its own channels, which end with the loop."""
+    """The asyncio version of `Channels`. Each event loop has its own channels.
+
+    A channel refers to its loop, so the garbage collector frees neither. The channels of closed loops are released when
+    another loop makes its first call.
+    """
 
     def __init__(self, access: Access | None = None) -> None:
         self._access = access
-        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, _LoopChannels] = WeakKeyDictionary()
-        self._submits = AsyncSubmitLinks(access)
+        self._by_loop: dict[asyncio.AbstractEventLoop, _LoopChannels] = {}
 
     async def call(
         self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None = None
     ) -> Any:
         loop = asyncio.get_running_loop()
-        if loop not in self._by_loop:
-            self._by_loop[loop] = _LoopChannels(self._access, self._submits)
-        return await self._by_loop[loop].call(address, method, request, timeout_s, fallback)
+        if (channels := self._by_loop.get(loop)) is None:
+            channels = self._by_loop[loop] = _LoopChannels(self._access)
+            await self._release_closed_loops()
+        return await channels.call(address, method, request, timeout_s, fallback)
 
     async def close(self) -> None:
-        """Close the channels of the running event loop."""
-        channels = self._by_loop.pop(asyncio.get_running_loop(), None)
-        await self._submits.close()
-        if channels is not None:
+        """Close the channels of the running event loop, and those of closed loops."""
+        if (channels := self._by_loop.pop(asyncio.get_running_loop(), None)) is not None:
             await channels.close()
+        await self._release_closed_loops()
+
+    async def _release_closed_loops(self) -> None:
+        for loop in self._by_loop.copy():  # other threads add and remove loops too
+            if loop.is_closed() and (channels := self._by_loop.pop(loop, None)) is not None:
+                await channels.release()
 
 
 class _LoopChannels:
     """The calls of one event loop. The methods correspond to those of `Channels`."""
 
-    def __init__(self, access: Access | None, submits: AsyncSubmitLinks) -> None:
+    def __init__(self, access: Access | None) -> None:
         self._access = access
         self._headers = None if access is None else access.headers()
         self._connections = Connections(grpc.aio, access, self._close_later)
-        self._submits = submits
+        self._submits = AsyncSubmitLinks(access)
         self._liveness = Liveness(self._start_probe)
         self._probing: set[asyncio.Task[Unavailable | None]] = set()
         self._closing: set[asyncio.Task[None]] = set()
@@ -239,11 +246,18 @@ class _LoopChannels:
         _spawn(channel.close(), "quorate-close", self._closing)
 
     async def close(self) -> None:
+        await self._submits.close()
         for task in self._probing:
             task.cancel()
         await asyncio.gather(*self._probing, *self._closing, return_exceptions=True)
         for channel in self._connections.take_all():
             await channel.close()
+
+    async def release(self) -> None:
+        """Close the gRPC channels from another event loop, after their own has been closed."""
+        for channel in self._connections.take_all():
+            with suppress(RuntimeError):  # a closed loop cannot cancel a call that was left pending
+                await channel.close()
 
 
 def _spawn(work: Coroutine[Any, Any, Result], name: str, running: set[asyncio.Task[Result]]) -> asyncio.Task[Result]:

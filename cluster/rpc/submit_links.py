@@ -17,10 +17,10 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator, Iterator
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, cast
-from weakref import WeakKeyDictionary, finalize
+from weakref import finalize
 
 import grpc
 from google.protobuf.message import DecodeError
@@ -185,25 +185,25 @@ class _Link:
 
 
 class AsyncSubmitLinks:
-    """The asyncio version of `SubmitLinks`. Each event loop has its own connections."""
+    """The asyncio version of `SubmitLinks`, for one event loop."""
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
-        self._by_loop: WeakKeyDictionary[asyncio.AbstractEventLoop, dict[str, _NodeLink]] = WeakKeyDictionary()
+        self._nodes: dict[str, _NodeLink] = {}
+        self._lifetime: AsyncGenerator[None, None] | None = None
         self._connecting: set[asyncio.Task[None]] = set()
 
     async def submit(self, address: str, request: pb.SubmitRequest, timeout_s: float) -> pb.SubmitResponse | None:
-        node, frame = self._by_loop.get(asyncio.get_running_loop(), {}).get(address), None
+        node, frame = self._nodes.get(address), None
         if node is not None and node.try_acquire(request):
             with node.in_use(address) as link:
                 frame = link and await link.exchange(_request_frame(request, timeout_s), timeout_s)
         return None if frame is None else _parse_response(address, frame)
 
     def learn(self, address: str, answer: pb.SubmitResponse) -> None:
-        nodes = self._by_loop.setdefault(asyncio.get_running_loop(), {})
-        node = nodes.get(address)
+        node = self._nodes.get(address)
         if node is None:
-            nodes[address] = _NodeLink()
+            self._nodes[address] = _NodeLink()
         elif node.wants_link(answer):
             attempt = asyncio.create_task(self._connect(address, node, answer.submit_port), name="quorate-submit-port")
             self._connecting.add(attempt)
@@ -222,14 +222,30 @@ class AsyncSubmitLinks:
                     link.close()
                     raise
             node.link = link
+            if self._lifetime is None:
+                self._lifetime = _drop_at_end(self._nodes)
+                await anext(self._lifetime)
 
     async def close(self) -> None:
-        """Close the connections of the running event loop."""
-        attempts = [attempt for attempt in self._connecting if attempt.get_loop() is asyncio.get_running_loop()]
-        for attempt in attempts:
+        for attempt in self._connecting:
             attempt.cancel()
-        await asyncio.gather(*attempts, return_exceptions=True)
-        for node in self._by_loop.pop(asyncio.get_running_loop(), {}).values():
+        await asyncio.gather(*self._connecting, return_exceptions=True)
+        lifetime, self._lifetime = self._lifetime, None
+        if lifetime is not None:
+            await lifetime.aclose()
+
+
+async def _drop_at_end(nodes: dict[str, _NodeLink]) -> AsyncGenerator[None, None]:
+    """Close the connections when this generator is closed.
+
+    A transport can be closed only while its loop runs. asyncio has no shutdown callback, but `asyncio.run` closes all
+    unfinished generators.
+    """
+    try:
+        yield
+    finally:
+        while nodes:
+            _, node = nodes.popitem()
             node.drop()
 
 

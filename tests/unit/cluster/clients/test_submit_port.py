@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import grpc
+import psutil
 import pytest
 import uvloop
 from hypothesis import given
@@ -80,6 +81,9 @@ class Asking:
 
     def close(self) -> None:
         self._do(self._links.close)
+        self.end_loop()
+
+    def end_loop(self) -> None:
         if self._runner is not None:
             self._runner.close()
 
@@ -191,6 +195,14 @@ def test_a_port_that_cannot_be_had_ends_the_start_only_if_it_was_asked_for(node:
     assert SubmitServer(node.submit, "192.0.2.1:0", 0, Guard()).start() is None
     with pytest.raises(SettingsError, match=r"--submit-port: 192.0.2.1:7102 .* -1 to disable it"):
         SubmitServer(node.submit, "192.0.2.1:7102", 7102, Guard()).start()
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
+def test_a_connection_ends_with_its_event_loop(new_loop: NewLoop, server: SubmitServer) -> None:
+    asking, port = Asking(new_loop=new_loop), server.start()
+    asking.connect(port)
+    asking.end_loop()
+    assert port.port not in [one.raddr.port for one in psutil.Process().net_connections("tcp") if one.raddr]
 
 
 def test_no_token_goes_to_another_program(new_loop: NewLoop) -> None:
