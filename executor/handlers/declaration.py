@@ -60,7 +60,7 @@ class Handler:
         has_own_workers: Whether the handler runs in workers of its own, with exactly `max_running` slots.
         limits: The named limits that its tasks use.
         on_dead: The name of the handler that is submitted when a task has failed permanently, or empty.
-        returns_none: Whether the function is annotated `-> None`, so that a crash cannot lose its result.
+        returns_none: Whether the function never returns a value, so that a crash cannot lose its result.
         source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:

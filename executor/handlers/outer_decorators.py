@@ -16,6 +16,7 @@ from typing import Any
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.parameters import describe_parameters
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
+from quorate.executor.handlers.return_values import returns_none
 
 LAYERS_MAX = 8  # of wrappers, and of the helper functions inside them
 
@@ -52,7 +53,12 @@ def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:
         )
     # The wrapper may have another signature. A batch handler keeps the parameters with which it was declared.
     parameters = describe_parameters(outer) if declared.declaration.batch is None else declared.declaration.parameters
-    declaration = replace(declared.declaration, is_async=inspect.iscoroutinefunction(outer), parameters=parameters)
+    declaration = replace(
+        declared.declaration,
+        is_async=inspect.iscoroutinefunction(outer),
+        parameters=parameters,
+        returns_none=returns_none(outer, declared.signature),
+    )
     return replace(declared, function=outer, declaration=declaration)
 
 

@@ -21,6 +21,7 @@ from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
 from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.parameters import describe_parameters, misfit
+from quorate.executor.handlers.return_values import returns_none
 from quorate.executor.retries import Retry
 from quorate.executor.values.annotations import signature_of
 
@@ -238,7 +239,7 @@ def handler(
             has_own_workers=concurrency is not None,
             limits=tuple(limits),
             on_dead=_dead_hook_name(handler_name, on_dead),
-            returns_none=signature.return_annotation in (None, "None"),
+            returns_none=returns_none(target, signature),
             module=getattr(target, "__module__", None) or "",
         )
         existing = _registered.get(handler_name)
