@@ -103,6 +103,9 @@ _DIED_CLASSES = class_names(TaskDied)
 # The rules under which a failed batch or a worker crash is counted. A policy may name `TaskDied` by its bare name.
 SETBACK_RULES = frozenset({SHARED, _DIED_CLASSES[0], TaskDied.__name__})
 _TIMED_OUT_CLASSES = (*class_names(TaskTimedOut), *class_names(TimeLimitExceeded))
+# A client's `WaitTimeout` inherits `OSError` through `TimeoutError`, but a rule for I/O errors is not meant for it.
+_WAIT_TIMEOUT = "cluster.values.errors.WaitTimeout"
+_OS_ERROR = class_names(OSError)[0]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -190,6 +193,8 @@ class Retry:
             exception is not retried.
         """
         for full_name in classes:
+            if full_name == _OS_ERROR and _WAIT_TIMEOUT in classes:
+                continue
             bare_name = full_name.rpartition(".")[2]
             for name in (full_name, bare_name):
                 if name in self.on:

@@ -98,7 +98,7 @@ class WaitTimeout(QuorateError, TimeoutError):
 
     The task is not cancelled. Wait again, or use `Client.explain` to find out why it has not finished.
 
-    It is also a built-in `TimeoutError`, and therefore an `OSError`.
+    It is also a built-in `TimeoutError`, and therefore an `OSError`, but a retry rule for `OSError` does not match it.
     """
 
 

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from quorate import WaitTimeout
 from quorate.executor import (
     Again,
     Fault,
@@ -172,3 +173,15 @@ def test_a_policy_comes_back_from_a_hello() -> None:
 def test_fields_that_make_no_policy_are_refused(fields: object) -> None:
     with pytest.raises(HandlerError, match="invalid retry policy"):
         Retry.from_fields(fields)
+
+
+@pytest.mark.parametrize("name", [OSError, "OSError"])
+def test_a_rule_for_os_error_does_not_select_a_wait_timeout(name: type[OSError] | str) -> None:
+    for policy in (Retry(max_attempts=4, never=[name]), Retry(max_attempts=4, on={name: None})):
+        assert attempts(policy, raised(WaitTimeout)) == 4
+        assert attempts(policy, raised(TimeoutError)) == 1
+
+
+@pytest.mark.parametrize("kind", [WaitTimeout, TimeoutError, Exception])
+def test_rules_for_its_other_classes_select_a_wait_timeout(kind: type[Exception]) -> None:
+    assert attempts(Retry(never=[kind]), raised(WaitTimeout)) == 1
