@@ -116,3 +116,54 @@ def test_printed_json_is_unchanged_and_a_missing_newline_is_added(
     assert first == '{"event": "mine"}'
     assert second.endswith("key=102 attempt=1 no end")
     assert third.endswith("x" * 40_000)
+
+
+UNUSUAL_HANDLERS = """
+class WithoutStream(logging.StreamHandler):
+    def __init__(self): logging.Handler.__init__(self)
+class ReadOnly(WithoutStream):  # as in dill
+    stream = property(lambda self: sys.stderr)
+class Unreadable(WithoutStream):
+    stream = property(lambda self: 1 / 0)
+class Unflushable(logging.StreamHandler):
+    def flush(self): raise RuntimeError("not connected yet")
+for kind in (WithoutStream, Unreadable, Unflushable):
+    logging.getLogger("library").addHandler(kind())
+logging.getLogger("shop").addHandler(ReadOnly())
+"""
+OWN_BEHAVIOR = """
+class Shouting(logging.StreamHandler):
+    def emit(self, record):
+        self.stream.fileno()
+        self.stream.buffer.write(f"{record.getMessage().upper()}\\n".encode(self.stream.encoding))
+filtered = logging.StreamHandler()
+filtered.addFilter(lambda record: "paid" not in record.msg)
+logging.basicConfig(level=logging.INFO, handlers=[Shouting(), filtered])
+"""
+REWRAPPED_STREAMS = """
+import io
+assert (sys.stdout.name, sys.stdout.mode, sys.stdout.buffer.mode) == ("<stdout>", "w", "wb")
+assert (sys.stderr.buffer.name, sys.stderr.buffer.fileno(), sys.stderr.buffer.raw.fileno()) == ("<stderr>", 2, 2)
+old = sys.stdout
+sys.stdout = io.TextIOWrapper(old.detach(), line_buffering=old.line_buffering, write_through=old.write_through)
+"""
+
+
+def test_log_handlers_that_cannot_be_redirected_do_not_fail_the_start(
+    said: Callable[..., tuple[int, str, str]],
+) -> None:
+    _, log, kept = said(UNUSUAL_HANDLERS)
+    assert (log.count("paid 5"), kept) == (1, "paid 5\nthanks\nfor 5\n")
+
+
+def test_a_root_handler_keeps_its_class_and_its_filters(said: Callable[..., tuple[int, str, str]]) -> None:
+    assert said(OWN_BEHAVIOR)[2] == "PAID 5\nthanks\nfor 5\n"
+
+
+@pytest.mark.parametrize(
+    "configuration",
+    [REWRAPPED_STREAMS, "import io; sys.stdout = io.TextIOWrapper(sys.stdout.buffer, encoding='utf-8')"],
+    ids=["detached", "buffered"],
+)
+def test_a_module_can_wrap_the_standard_streams(said: Callable[..., tuple[int, str, str]], configuration: str) -> None:
+    assert said(configuration)[2] == "INFO shop: paid 5\nthanks\nfor 5\n"

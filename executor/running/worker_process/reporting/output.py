@@ -12,6 +12,7 @@ import io
 import sys
 import threading
 from collections.abc import Sequence
+from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, TextIO
 
@@ -150,13 +151,26 @@ class Output:
             self.is_removed = True
 
 
+def unbuffer_wrappers() -> None:
+    """Turn off buffering in wrappers around the captured streams, which would give one task's output to a later task."""
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(Exception):  # the application may have closed or detached its wrapper
+            if isinstance(stream, io.TextIOWrapper) and isinstance(stream.buffer, _Bytes):
+                stream.reconfigure(write_through=True)
+
+
 class OutputStream(io.TextIOBase):
     """A replacement for a standard stream that routes text by task. `fileno` returns the real descriptor."""
 
-    def __init__(self, output: Output, real: TextIO) -> None:
+    mode = "w"
+    line_buffering = True
+    write_through = True
+
+    def __init__(self, output: Output, real: TextIO | OutputStream) -> None:
         self._output = output
-        self._descriptor = real.fileno
-        self.buffer = _Bytes(output)
+        self._real = real
+        self.name: str = getattr(real, "name", "<output>")
+        self.buffer = _Bytes(self)
 
     @property
     def encoding(self) -> str:  # type: ignore[override]
@@ -170,7 +184,11 @@ class OutputStream(io.TextIOBase):
         return True
 
     def fileno(self) -> int:
-        return self._descriptor()
+        return self._real.fileno()
+
+    def detach(self) -> Any:
+        """Return a binary stream for the caller to wrap. This stream stays usable."""
+        return _Bytes(self)
 
     def reconfigure(self, **settings: object) -> None:
         """Accept the call that many scripts make. Captured output is always unbuffered UTF-8."""
@@ -186,13 +204,21 @@ class OutputStream(io.TextIOBase):
 class _Bytes(io.RawIOBase):
     """A replacement for `sys.stdout.buffer` that decodes bytes and captures them as text."""
 
-    def __init__(self, output: Output) -> None:
-        self._output = output
+    mode = "wb"
+
+    def __init__(self, text: OutputStream) -> None:
+        self._text = text
+        self.name = text.name
+        self.raw = self
+
+    def fileno(self) -> int:
+        return self._text.fileno()
 
     def writable(self) -> bool:
         return True
 
     def write(self, data: Any) -> int:
         view = bytes(data)
-        self._output.write(view.decode("utf-8", "replace"))
+        # Not `self._text.write`, which an application may have replaced with a function that writes to this buffer.
+        type(self._text).write(self._text, view.decode("utf-8", "replace"))
         return len(view)

@@ -9,17 +9,19 @@ How the records are captured depends on how the application has configured loggi
   of the node's log, which names the task.
 - With only a level, as in `logging.basicConfig(level=...)`, `TaskLog` replaces the application's handler and uses that
   level.
-- With a custom format, the application's handler stays, because a program may parse its lines. If it writes to stdout
-  or stderr, it gets a `_PassThroughStream`, which captures the lines without changing them.
+- With a custom format, filter or class, the application's handler stays, because a program may parse its lines. If it
+  writes to stdout or stderr, it gets a `_PassThroughStream`, which captures the lines without changing them.
+
+A handler that cannot be redirected stays as it is, and its lines are captured as printed text.
 """
 
 from __future__ import annotations
 
-import io
 import logging
 from collections.abc import Iterator
+from contextlib import suppress
 
-from quorate.executor.running.worker_process.reporting.output import Output, OutputStream
+from quorate.executor.running.worker_process.reporting.output import Output, OutputStream, unbuffer_wrappers
 
 
 class TaskLog(logging.Handler):
@@ -61,14 +63,19 @@ class TaskLog(logging.Handler):
         # must not be captured as printed text, so replace or redirect each handler that writes to one of these.
         for logger in _loggers():
             for handler in tuple(logger.handlers):
-                if not (isinstance(handler, logging.StreamHandler) and isinstance(handler.stream, OutputStream)):
-                    continue
-                if logger is root and _has_default_format(handler):
-                    root.removeHandler(handler)
-                    self.setLevel(handler.level)
-                    root.addHandler(self)
-                else:
-                    handler.setStream(_PassThroughStream(self._output))
+                with suppress(Exception):  # a library's handler may have a read-only stream, or none
+                    self._redirect(logger, handler)
+        unbuffer_wrappers()
+
+    def _redirect(self, logger: logging.Logger, handler: logging.Handler) -> None:
+        if not (isinstance(handler, logging.StreamHandler) and type(handler.stream) is OutputStream):
+            return
+        if logger is logging.getLogger() and _is_default(handler):
+            logger.removeHandler(handler)
+            self.setLevel(handler.level)
+            logger.addHandler(self)
+        else:
+            handler.setStream(_PassThroughStream(self._output, handler.stream))
 
     def after_fork(self) -> None:
         """Stop capturing output in a child process that a task has forked."""
@@ -77,11 +84,8 @@ class TaskLog(logging.Handler):
             logging.getLogger().removeHandler(self)
 
 
-class _PassThroughStream(io.TextIOBase):
+class _PassThroughStream(OutputStream):
     """A stream that captures and writes log lines without changing the application's format."""
-
-    def __init__(self, output: Output) -> None:
-        self._output = output
 
     def write(self, text: str) -> int:
         self._output.keep(text)
@@ -99,7 +103,10 @@ def _loggers() -> Iterator[logging.Logger]:
             yield known
 
 
-def _has_default_format(handler: logging.Handler) -> bool:
+def _is_default(handler: logging.Handler) -> bool:
+    """Return whether the handler does no more than the one that `logging.basicConfig()` creates."""
+    if type(handler) is not logging.StreamHandler or handler.filters:
+        return False
     formatter = handler.formatter
     return formatter is None or (type(formatter) is logging.Formatter and formatter._fmt == logging.BASIC_FORMAT)
 
