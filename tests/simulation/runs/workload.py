@@ -13,7 +13,7 @@ from random import Random
 from typing import TYPE_CHECKING, Any
 
 from quorate.consensus import operations
-from quorate.consensus.errors import ConsensusError, OutcomeUnknown
+from quorate.consensus.errors import ConsensusError, OutcomeUnknown, Refused
 from quorate.consensus.ledger.claim import ClaimKind, Decision
 from quorate.consensus.operations import ClaimAnswer, Operation
 from quorate.consensus.replica.group_commit import Call
@@ -163,7 +163,8 @@ class Workload:
                 record.outcome, record.answer = CallOutcome.COMMITTED, operation.read(raw)
             else:
                 record.why = str(error)
-                record.outcome = CallOutcome.UNKNOWN if isinstance(error, OutcomeUnknown) else CallOutcome.REFUSED
+                is_unknown = isinstance(error, OutcomeUnknown) and not isinstance(error, Refused)
+                record.outcome = CallOutcome.UNKNOWN if is_unknown else CallOutcome.REFUSED
                 record.details["call_id"] = getattr(error, "call_id", None)
             self._count(record)
             cluster.checkers.call_ended(node, record)
