@@ -48,9 +48,10 @@ class _Wanted(NamedTuple):
 
 
 class OwnerUpkeep:
-    """For one thread at a time. Its methods wait for Kafka, and raise `Unavailable` or `ConsensusError`.
+    """Maintains the owner record. It is not thread-safe.
 
-    `on_record` receives each record of this cluster that is read.
+    Its methods wait for Kafka, and raise `Unavailable` or `ConsensusError`. `on_record` receives each record of this
+    cluster that is read.
 
     Attributes:
         latest: The last such record. Any thread may read it.
