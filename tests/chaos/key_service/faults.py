@@ -178,6 +178,7 @@ class FaultDriver:
     addresses: Sequence[str]
     proxy: Proxy
     leader: Callable[[], int | None]
+    clock: Callable[[], float] = time.monotonic
     log: list[str] = field(default_factory=list)
     _down: set[int] = field(default_factory=set)
     _paused: set[int] = field(default_factory=set)
@@ -186,12 +187,12 @@ class FaultDriver:
     def run(self, faults: Sequence[Planned], *, stop: threading.Event | None = None) -> None:
         """Apply the plan, or its start if `stop` is set early. Always heals the group before returning."""
         stop = stop or threading.Event()
-        began = time.monotonic()
+        began = self.clock()
         waiting = sorted(faults, key=lambda planned: planned.at_s, reverse=True)
         active: list[tuple[float, Fault]] = []
         try:
             while (waiting or active) and not stop.is_set():
-                now_s = time.monotonic() - began
+                now_s = self.clock() - began
                 while waiting and waiting[-1].at_s <= now_s:
                     planned = waiting.pop()
                     active.append((planned.at_s + planned.lasts_s, self._resolve_leader(planned.fault)))
@@ -201,9 +202,9 @@ class FaultDriver:
                 self._reconcile([fault for _, fault in active])
                 moments = [end for end, _ in active] + [planned.at_s for planned in waiting[-1:]]
                 if moments:
-                    stop.wait(max(0.0, min(moments) - (time.monotonic() - began)))
+                    stop.wait(max(0.0, min(moments) - (self.clock() - began)))
         finally:
-            self.log.append(f"{time.monotonic() - began:7.3f} s: healed")
+            self.log.append(f"{self.clock() - began:7.3f} s: healed")
             self._reconcile([])
 
     def _resolve_leader(self, fault: Fault) -> Fault:

@@ -59,6 +59,16 @@ class Notebook:
         self.notes.append(f"resume {self.name}")
 
 
+class VirtualTime(threading.Event):
+    """A stop event whose waits only advance a clock. In real time, a busy machine can oversleep a whole fault."""
+
+    now_s = 0.0
+
+    def wait(self, timeout: float) -> bool:
+        self.now_s += timeout
+        return self.is_set()
+
+
 class Storm:
     def __init__(self) -> None:
         self.notes: list[str] = []
@@ -69,8 +79,10 @@ class Storm:
         self.driver = FaultDriver(nodes=self.nodes, addresses=addresses[:3], proxy=self.proxy, leader=lambda: 1)
 
     def run(self, *faults: tuple[float, float, object]) -> list[str]:
-        """(at, until, fault), in hundredths of a second."""
-        self.driver.run([Planned(fault=f, at_s=at / 100, lasts_s=(end - at) / 100) for at, end, f in faults])  # type: ignore[arg-type]
+        """Run each `(at, until, fault)` in virtual time."""
+        time = VirtualTime()
+        self.driver.clock = lambda: time.now_s
+        self.driver.run([Planned(fault=f, at_s=at, lasts_s=end - at) for at, end, f in faults], stop=time)
         return self.notes
 
 
