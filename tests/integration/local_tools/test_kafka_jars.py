@@ -50,3 +50,17 @@ def test_a_download_may_outlast_its_timeout_until_it_stalls(tmp_path: Path, capl
     assert "downloading Kafka: " in caplog.text
     with pytest.raises(TimeoutError):
         _download(["sleep", "600"], tmp_path, stall_s=0.1)
+
+
+@pytest.mark.slow
+def test_the_default_version_needs_only_its_jars_and_replaces_a_truncated_one(kafka_parts, tmp_path, monkeypatch):
+    cached = {jar.name: jar.read_bytes() for jar in kafka_jars().iterdir()}
+    truncated = tmp_path / "maven/org/slf4j/slf4j-simple/1.7.36/slf4j-simple-1.7.36.jar"
+    truncated.parent.mkdir(parents=True)
+    truncated.write_bytes(cached[truncated.name][:1000])
+    monkeypatch.setenv("QUORATE_CACHE", str(tmp_path))
+
+    jars = kafka_jars()
+
+    assert [name for name, content in cached.items() if (jars / name).read_bytes() != content] == []
+    assert list(tmp_path.rglob("*.pom")) == []
