@@ -26,21 +26,29 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: docs reference manifest pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations integration explore venv venv-newest unit-newest format bench lock clean
 
-$(VENV)/.installed: requirements.lock pyproject.toml
+# Installs the locked packages that the command $(1) prints, and Quorate. Python compiles only the modules that get used.
+define install
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Python 3.11 or newer is needed: set PYTHON="; exit 1; }
-	@echo "== creating $(VENV) and installing the locked packages (first time: a minute)"
+	@echo "== installing packages into $(VENV)"
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
-	@$(PIP) install --require-hashes -r requirements.lock || $(NO_NETWORK)
+	@$(1) >$(VENV)/requirements.txt
+	@$(PIP) install --no-compile --no-deps --require-hashes -r $(VENV)/requirements.txt || $(NO_NETWORK)
 	@$(PIP) install --no-deps --no-build-isolation -e . || $(NO_NETWORK)
-	@touch $@
+	@touch $(VENV)/.installed-for-demo $@
+endef
+
+$(VENV)/.installed: requirements.lock pyproject.toml
+	$(call install,cat requirements.lock)
+
+$(VENV)/.installed-for-demo: requirements.lock pyproject.toml
+	$(call install,$(BIN)/python .ci/demo_requirements.py)
 
 venv: $(VENV)/.installed
 
 venv-newest:
 	@$(MAKE) --no-print-directory venv PYTHON=$(NEWEST) VENV=build/$(NEWEST)
 
-demo: $(VENV)/.installed
-	@echo "== demo: three nodes, a broker, the leader killed and started again"
+demo: $(VENV)/.installed-for-demo
 	@$(BIN)/quorate demo
 
 # The stages run one after another, because a simulation would take the CPU from the elections of real clusters.
