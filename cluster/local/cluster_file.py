@@ -7,17 +7,20 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 from pathlib import Path
 from typing import Any
 
 import psutil
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.local.processes import running_process
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import RESULT_TTL_S
 from quorate.executor import Guarantee
 
 LOG_TAIL_BYTES = 4096
+SHELL_FILE = "cluster.env"
 
 NodeState = dict[str, Any]
 # Defaults for fields that older files lack.
@@ -70,6 +73,12 @@ def api_addresses(directory: Path) -> str:
     if not any(map(is_running, nodes)):
         raise Unavailable(f"the cluster in {directory} is not running: start it with `quorate up --dir {directory}`")
     return ",".join(node["api"] for node in nodes)
+
+
+def write_shell_variables(directory: Path, state: dict[str, Any]) -> None:
+    """Write the file that a shell can source, so that its commands and programs find the cluster."""
+    addresses = ",".join(node["api"] for node in state["nodes"])
+    replace_file(directory / SHELL_FILE, f"export QUORATE_API={shlex.quote(addresses)}\n".encode())
 
 
 def node_named(state: dict[str, Any], name: str) -> NodeState:

@@ -31,6 +31,7 @@ from quorate.cluster.local.cluster_file import (
     node_named,
     process_of,
     read_state,
+    write_shell_variables,
 )
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
@@ -192,6 +193,7 @@ class LocalCluster:
                         self._start(state, node)
                     finally:  # `down` needs the PID, even after a Ctrl-C at this point
                         self._save(state)
+            write_shell_variables(self.directory, state)
             self._await_ready(state, deadline)
             return description_of(state)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any
@@ -13,7 +14,7 @@ from quorate.cluster.cli.local.reloading import reload_everywhere, require_live,
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.cluster_file import is_running, modules_of, read_state
+from quorate.cluster.local.cluster_file import SHELL_FILE, is_running, modules_of, read_state
 from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
@@ -155,6 +156,7 @@ def _describe(description: dict[str, Any], directory: Path) -> None:
     for node in description["nodes"]:
         page = f"  web UI {node['web']}/" if node["web"] else ""
         echo(f"{node['name']}  api {node['api']}{page}  pid {node['pid']}  {node['data_dir']}")
+    echo(f"to set QUORATE_API in this shell: source {shlex.quote(str(directory / SHELL_FILE))}")
     echo(f"try: quorate nodes --dir {directory}")
 
 
