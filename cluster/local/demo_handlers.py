@@ -1,7 +1,6 @@
-"""The demo's handler, which counts the syntax nodes of a Python file and records each effect as a database row.
+"""The default handler of a local cluster, which counts the syntax nodes of a Python file and stores a database row.
 
-Every run writes a row, even a repeated run, so that `audit.py` can check what really happened. A file that does not
-parse (the standard library ships some on purpose) gets counts of -1, and its task still succeeds.
+Every run writes a row, even a repeated run. A file that does not parse gets counts of -1, and its task still succeeds.
 """
 
 from __future__ import annotations

@@ -113,6 +113,7 @@ CORES = (
     "cluster/testing/memory_schedules.py",
     "cluster/testing/memory_tasks.py",
     "cluster/local/audit.py",
+    "cluster/local/demo/report.py",
     "cluster/outbox/outbox_table.py",
     "cluster/outbox/postgres_url.py",
     "cluster/django_tasks/records.py",

@@ -1,4 +1,4 @@
-"""The demo's job counts what stands in a file and leaves one row for each run."""
+"""The default handler of a local cluster counts the syntax nodes of a file, and leaves one row for each run."""
 
 from __future__ import annotations
 
