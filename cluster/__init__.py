@@ -37,8 +37,6 @@ from quorate.cluster.values.errors import (
     WaitTimeout,
     WasCancelled,
 )
-from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskCounts, TaskState, TaskStatus
-from quorate.cluster.values.views import DeadFilter, TaskFilter
 from quorate.lazy_names import lazy_names
 
 if TYPE_CHECKING:
@@ -48,6 +46,16 @@ if TYPE_CHECKING:
     from quorate.cluster.client.submitting.new_tasks import new_task
     from quorate.cluster.node.node import Node
     from quorate.cluster.values.settings import NodeSettings
+    from quorate.cluster.values.task import (
+        Cancellation,
+        CancelState,
+        NewTask,
+        Submitted,
+        TaskCounts,
+        TaskState,
+        TaskStatus,
+    )
+    from quorate.cluster.values.views import DeadFilter, TaskFilter
 
 __all__ = [
     "AmbiguousOptionWarning",
@@ -88,6 +96,8 @@ _LAZY_NAMES = {
     "client.submitting.new_tasks": ("new_task",),
     "node.node": ("Node",),
     "values.settings": ("NodeSettings",),
+    "values.task": ("Cancellation", "CancelState", "NewTask", "Submitted", "TaskCounts", "TaskState", "TaskStatus"),
+    "values.views": ("DeadFilter", "TaskFilter"),
 }
 __getattr__ = lazy_names(globals(), _LAZY_NAMES)
 

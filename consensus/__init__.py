@@ -52,7 +52,8 @@ if TYPE_CHECKING:
         make_node_certificate,
         make_worker_certificate,
     )
-    from quorate.consensus.transport.certificates import TlsFiles, certificate_end
+    from quorate.consensus.transport.certificates import certificate_end
+    from quorate.consensus.transport.tls_files import TlsFiles
     from quorate.consensus.views import LedgerStatistics, PeerConnection, SessionView
 
 __all__ = [
@@ -116,7 +117,8 @@ _LAZY_NAMES = {
     "storage.journal": ("SyncMode",),
     "stored_ledger": ("LedgerSource", "StoredLedger", "is_ledger_file"),
     "transport.authority": ("MadeCertificate", "make_authority", "make_node_certificate", "make_worker_certificate"),
-    "transport.certificates": ("TlsFiles", "certificate_end"),
+    "transport.certificates": ("certificate_end",),
+    "transport.tls_files": ("TlsFiles",),
     "views": ("LedgerStatistics", "PeerConnection", "SessionView"),
 }
 __getattr__ = lazy_names(globals(), _LAZY_NAMES)

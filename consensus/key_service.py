@@ -33,8 +33,8 @@ from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import lock_directory, shows_group
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode
-from quorate.consensus.transport.certificates import TlsFiles, tls_contexts
 from quorate.consensus.transport.resolver import split_address
+from quorate.consensus.transport.tls_files import TlsFiles
 
 MEMBERSHIP_TIMEOUT_S = 15.0  # a new node must catch up, possibly from a snapshot, before it is added
 HAND_OVER_S = 1.0
@@ -202,6 +202,8 @@ class KeyService(KeyCalls, KeyReads):
 
     def _join_if_found(self, find_group: Callable[[], Sequence[str]]) -> None:
         if self._tls is not None:
+            from quorate.consensus.transport.certificates import tls_contexts
+
             tls_contexts(self._tls, self._listen)  # reports unusable certificates before a search that may be slow
         if members := find_group():
             self._joining = True

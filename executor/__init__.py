@@ -14,12 +14,11 @@
 The code has four groups, and the docstring of each says where to start reading: `handlers/` for handler authors,
 `scheduling/`, `running/`, and the main loop in `engine/`. They share the types in `values/`.
 
-`Executor` is imported on first use, so that handler modules and clients start without loading the scheduler.
+Names are imported on first use, so that handler modules and clients start without loading the scheduler.
 """
 
 from typing import TYPE_CHECKING
 
-from quorate.executor.engine.source_versions import SourceState, SourceStatistics
 from quorate.executor.errors import (
     ExecutorError,
     ExecutorFull,
@@ -36,61 +35,62 @@ from quorate.executor.errors import (
     TaskTimedOut,
     TimeLimitExceeded,
 )
-from quorate.executor.handlers.batch import Batch
-from quorate.executor.handlers.call import Call
-from quorate.executor.handlers.context import Context
-from quorate.executor.handlers.declaration import Handler
-from quorate.executor.handlers.failure import Failure
-from quorate.executor.handlers.guarantee import CheckTerms, CheckWhen, Guarantee
-from quorate.executor.handlers.hooks import around_task, on_failure, on_worker_start, on_worker_stop
-from quorate.executor.handlers.limit import Limit
-from quorate.executor.handlers.registry import handler
-from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
-from quorate.executor.retries import Again, GiveUp, Retry, decide, fault_of
-from quorate.executor.running.languages.find_java import find_java
-from quorate.executor.running.submission import TaskFuture
-from quorate.executor.scheduling.capacity.admission import Capacity
-from quorate.executor.values.encoding.payload import (
-    PAYLOAD_BYTES_MAX,
-    decode_arguments,
-    decode_value,
-    encode_arguments,
-    encode_value,
-)
-from quorate.executor.values.stats import (
-    AdaptiveLimit,
-    Bottleneck,
-    ExecutorStatistics,
-    HandlerRuns,
-    HandlerStatistics,
-    LaneStatistics,
-    Obstacle,
-    ObstacleKind,
-    RunnerStatistics,
-    TaskPlace,
-)
-from quorate.executor.values.task import (
-    Answer,
-    CheckResult,
-    Fault,
-    Form,
-    Label,
-    Lane,
-    Level,
-    Limits,
-    Outcome,
-    Progress,
-    Reason,
-    Resource,
-    Sample,
-    Status,
-    Task,
-)
-from quorate.executor.values.typed_values.conversion import convert
 from quorate.lazy_names import lazy_names
 
 if TYPE_CHECKING:
     from quorate.executor.engine.executor import Executor
+    from quorate.executor.engine.source_versions import SourceState, SourceStatistics
+    from quorate.executor.handlers.batch import Batch
+    from quorate.executor.handlers.call import Call
+    from quorate.executor.handlers.context import Context
+    from quorate.executor.handlers.declaration import Handler
+    from quorate.executor.handlers.failure import Failure
+    from quorate.executor.handlers.guarantee import CheckTerms, CheckWhen, Guarantee
+    from quorate.executor.handlers.hooks import around_task, on_failure, on_worker_start, on_worker_stop
+    from quorate.executor.handlers.limit import Limit
+    from quorate.executor.handlers.registry import handler
+    from quorate.executor.handlers.source import Kind, Source, of_jars, of_libraries, of_services
+    from quorate.executor.retries import Again, GiveUp, Retry, decide, fault_of
+    from quorate.executor.running.languages.find_java import find_java
+    from quorate.executor.running.submission import TaskFuture
+    from quorate.executor.scheduling.capacity.admission import Capacity
+    from quorate.executor.values.encoding.payload import (
+        PAYLOAD_BYTES_MAX,
+        decode_arguments,
+        decode_value,
+        encode_arguments,
+        encode_value,
+    )
+    from quorate.executor.values.stats import (
+        AdaptiveLimit,
+        Bottleneck,
+        ExecutorStatistics,
+        HandlerRuns,
+        HandlerStatistics,
+        LaneStatistics,
+        Obstacle,
+        ObstacleKind,
+        RunnerStatistics,
+        TaskPlace,
+    )
+    from quorate.executor.values.task import (
+        Answer,
+        CheckResult,
+        Fault,
+        Form,
+        Label,
+        Lane,
+        Level,
+        Limits,
+        Outcome,
+        Progress,
+        Reason,
+        Resource,
+        Sample,
+        Status,
+        Task,
+    )
+    from quorate.executor.values.typed_values.conversion import convert
 
 __all__ = [
     "PAYLOAD_BYTES_MAX",
@@ -170,8 +170,62 @@ __all__ = [
     "on_worker_stop",
 ]
 
-
-__getattr__ = lazy_names(globals(), {"engine.executor": ("Executor",)})
+_LAZY_NAMES = {
+    "engine.executor": ("Executor",),
+    "engine.source_versions": ("SourceState", "SourceStatistics"),
+    "handlers.batch": ("Batch",),
+    "handlers.call": ("Call",),
+    "handlers.context": ("Context",),
+    "handlers.declaration": ("Handler",),
+    "handlers.failure": ("Failure",),
+    "handlers.guarantee": ("CheckTerms", "CheckWhen", "Guarantee"),
+    "handlers.hooks": ("around_task", "on_failure", "on_worker_start", "on_worker_stop"),
+    "handlers.limit": ("Limit",),
+    "handlers.registry": ("handler",),
+    "handlers.source": ("Kind", "Source", "of_jars", "of_libraries", "of_services"),
+    "retries": ("Again", "GiveUp", "Retry", "decide", "fault_of"),
+    "running.languages.find_java": ("find_java",),
+    "running.submission": ("TaskFuture",),
+    "scheduling.capacity.admission": ("Capacity",),
+    "values.encoding.payload": (
+        "PAYLOAD_BYTES_MAX",
+        "decode_arguments",
+        "decode_value",
+        "encode_arguments",
+        "encode_value",
+    ),
+    "values.stats": (
+        "AdaptiveLimit",
+        "Bottleneck",
+        "ExecutorStatistics",
+        "HandlerRuns",
+        "HandlerStatistics",
+        "LaneStatistics",
+        "Obstacle",
+        "ObstacleKind",
+        "RunnerStatistics",
+        "TaskPlace",
+    ),
+    "values.task": (
+        "Answer",
+        "CheckResult",
+        "Fault",
+        "Form",
+        "Label",
+        "Lane",
+        "Level",
+        "Limits",
+        "Outcome",
+        "Progress",
+        "Reason",
+        "Resource",
+        "Sample",
+        "Status",
+        "Task",
+    ),
+    "values.typed_values.conversion": ("convert",),
+}
+__getattr__ = lazy_names(globals(), _LAZY_NAMES)
 
 
 if __name__ == "executor":  # imported from a checkout under its old top-level name

@@ -79,7 +79,6 @@ if TYPE_CHECKING:
     from quorate.executor.running.worker_process.calls import TaskExpired as TaskExpired
     from quorate.executor.running.worker_process.calls import TaskHandedBack as TaskHandedBack
     from quorate.executor.running.worker_process.calls import TaskWithdrawn as TaskWithdrawn
-    from quorate.executor.running.worker_process.calls import utf8_safe as utf8_safe
     from quorate.executor.running.worker_process.lazy_results import running_to_end as running_to_end
     from quorate.executor.running.worker_process.lazy_results import unfinished_work as unfinished_work
     from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX as CALL_BYTES_MAX
@@ -112,6 +111,7 @@ if TYPE_CHECKING:
     from quorate.executor.values.text.log_lines import log_formatter as log_formatter
     from quorate.executor.values.text.printable import printable as printable
     from quorate.executor.values.text.printable import printable_json as printable_json
+    from quorate.executor.values.text.printable import utf8_safe as utf8_safe
     from quorate.executor.values.text.text_files import UnreadableFile as UnreadableFile
     from quorate.executor.values.text.text_files import decode_text as decode_text
     from quorate.executor.values.text.text_files import read_file as read_file
@@ -166,7 +166,6 @@ _NAMES = {  # module -> the names that it provides
         "TaskWithdrawn",
         "HandlerCall",
         "TRACEBACK_CHARS_MAX",
-        "utf8_safe",
     ),
     "running.worker_process.lazy_results": ("running_to_end", "unfinished_work"),
     "scheduling.lanes.handler_queue": ("CALL_BYTES_MAX",),
@@ -189,7 +188,7 @@ _NAMES = {  # module -> the names that it provides
     "values.stats": ("RunningTask",),
     "values.task": ("LogForm",),
     "values.text.log_lines": ("LoggedTask", "log_formatter"),
-    "values.text.printable": ("printable", "printable_json"),
+    "values.text.printable": ("printable", "printable_json", "utf8_safe"),
     "values.text.text_files": ("UnreadableFile", "decode_text", "read_file", "read_text_file"),
 }
 _MODULES = {name: f"quorate.executor.{module}" for module, names in _NAMES.items() for name in names}

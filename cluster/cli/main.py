@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Annotated
 
 import typer
 
 from quorate.cluster.cli.commands import CommandGroup
+
+# At the default threshold of 700 objects, garbage collection takes a tenth of the time of the imports, and an eighth of
+# the cost of a task on a node. Neither leaves cycles to collect.
+GC_THRESHOLD = (50_000, 20, 50)
 
 app = typer.Typer(
     name="quorate",
@@ -41,5 +46,14 @@ def main(
     pass
 
 
+def run() -> None:
+    """Run the command line as this process's main program."""
+    gc.set_threshold(*GC_THRESHOLD)
+    try:
+        app()
+    finally:
+        gc.freeze()  # or the interpreter scans and frees every imported module before it exits
+
+
 if __name__ == "__main__":
-    app()
+    run()

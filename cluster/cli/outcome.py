@@ -18,7 +18,6 @@ import typer
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.client.call_parts import KEYS_BLOCK
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.cluster_file import api_addresses
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, SettingsError, Unavailable, WaitTimeout
 from quorate.cluster.values.task_ids import Alias, key_or_alias
@@ -104,7 +103,11 @@ def addresses_for(api: str | None, directory: Path | None) -> str:
     """Return the API addresses from --api or --dir, or else $QUORATE_API. Raises `SettingsError` if there are none."""
     if api and directory:
         raise SettingsError("--api and --dir were both given: use one")
-    addresses = api or (api_addresses(directory) if directory else os.environ.get("QUORATE_API", ""))
+    if directory:
+        from quorate.cluster.local.cluster_file import api_addresses  # it imports psutil and the node's settings
+
+        return api_addresses(directory)
+    addresses = api or os.environ.get("QUORATE_API", "")
     if not addresses:
         raise SettingsError("no cluster given: use --api HOST:PORT or --dir DIRECTORY, or set QUORATE_API")
     return addresses

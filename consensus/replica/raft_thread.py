@@ -35,8 +35,8 @@ from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode
-from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.links import SocketLinks
+from quorate.consensus.transport.tls_files import TlsFiles
 
 LOG = logging.getLogger("quorate.consensus")
 STEP_S = 0.12  # the longest wait in a tick; heartbeats and elections have their own timers

@@ -21,9 +21,10 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from quorate.consensus.errors import CertificateError
-from quorate.consensus.transport.certificates import TlsFiles, load_certificate, read
+from quorate.consensus.transport.certificates import load_certificate, read
 from quorate.consensus.transport.certified_names import URI_PREFIX, WORKER_URI_PREFIX
 from quorate.consensus.transport.resolver import split_address
+from quorate.consensus.transport.tls_files import TlsFiles
 
 CA_DAYS = 3650
 NODE_DAYS = 825  # a common upper limit for TLS certificates, and long enough that renewals are rare

@@ -7,7 +7,6 @@ Quorate nodes.
 
 from __future__ import annotations
 
-import os
 import ssl
 from contextlib import suppress
 from dataclasses import dataclass
@@ -21,64 +20,7 @@ from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.certified_names import certified_names, identifies, remedy
 from quorate.consensus.transport.chain_expiry import Expiry, chain_expiry
 from quorate.consensus.transport.stream import Cipher
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class TlsFiles:
-    """The paths of the PEM files that a node or worker needs for mutual TLS.
-
-    Attributes:
-        ca: The certificate of the cluster's certificate authority.
-        certificate: The node's or worker's certificate.
-        key: Its unencrypted private key.
-    """
-
-    ca: Path
-    certificate: Path
-    key: Path
-
-    @classmethod
-    def of_node(cls, directory: Path, node: str) -> TlsFiles:
-        """Return a node's files: those named by `quorate certs` or, if only that exists, `tls.crt` with `tls.key`.
-
-        Args:
-            directory: The certificate directory.
-            node: The node's peer address, as `host:port`.
-        """
-        own, shared = cls.issued_for_node(directory, node), cls._named(directory, "tls")
-        return shared if not os.path.exists(own.certificate) and os.path.exists(shared.certificate) else own
-
-    @classmethod
-    def issued_for_node(cls, directory: Path, node: str) -> TlsFiles:
-        """Return the paths that `quorate certs` uses for a node.
-
-        Args:
-            directory: The certificate directory.
-            node: The node's peer address, as `host:port`.
-        """
-        return cls._named(directory, "node-" + node.replace("[", "").replace("]", "").replace(":", "-"))
-
-    @classmethod
-    def of_worker(cls, directory: Path, worker: str) -> TlsFiles:
-        """Return the paths that `quorate certs` uses for a remote worker.
-
-        Args:
-            directory: The certificate directory.
-            worker: The worker's name.
-        """
-        return cls._named(directory, f"worker-{worker}")
-
-    def contents(self) -> tuple[bytes, ...]:
-        """Return the contents of the CA certificate, the certificate and the key, in that order.
-
-        Raises:
-            OSError: A file cannot be read.
-        """
-        return tuple(path.read_bytes() for path in (self.ca, self.certificate, self.key))
-
-    @classmethod
-    def _named(cls, directory: Path, name: str) -> TlsFiles:
-        return cls(ca=directory / "ca.crt", certificate=directory / f"{name}.crt", key=directory / f"{name}.key")
+from quorate.consensus.transport.tls_files import TlsFiles
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,18 +68,6 @@ def earliest_expiry(files: TlsFiles) -> Expiry:
         with suppress(ValueError, x509.InvalidVersion):  # OpenSSL accepts some bundles that this parser does not
             others |= dict.fromkeys(x509.load_pem_x509_certificates(read(path, "a certificate file")), path)
     return chain_expiry(load_certificate(files.certificate, "the node's certificate"), files.certificate, others)
-
-
-def describe_tls_error(error: ssl.SSLError, who: str) -> str:
-    """Describe an OpenSSL error in one sentence."""
-    if isinstance(error, ssl.SSLCertVerificationError):
-        return f"the certificate of {who} is not accepted: {error.verify_message}"
-    reason = (error.reason or str(error)).replace("_", " ").lower()
-    if "did not return a certificate" in reason:
-        return f"{who} presented no certificate"
-    if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
-        return f"{who} does not accept the certificate of this node: {reason.partition('alert ')[2]}"
-    return f"TLS with {who} failed: {reason}"
 
 
 def load_certificate(path: Path, what: str) -> x509.Certificate:

@@ -19,7 +19,6 @@ from collections import Counter
 from collections.abc import Mapping
 from dataclasses import replace
 
-from quorate.consensus.transport.certificates import describe_tls_error
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.dialer import Dialer
 from quorate.consensus.transport.frames import FrameError, FrameReader, FrameTooLong, FrameWriter
@@ -39,7 +38,7 @@ from quorate.consensus.transport.handshake import (
 from quorate.consensus.transport.listener import Listener
 from quorate.consensus.transport.log_limiter import LogLimiter
 from quorate.consensus.transport.resolver import Resolver
-from quorate.consensus.transport.stream import Cipher, NotTls, Stream
+from quorate.consensus.transport.stream import Cipher, NotTls, Stream, describe_tls_error
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
 HANDSHAKE_S = 2.0

@@ -17,7 +17,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.connection import Connection, ConnectionState
 from quorate.consensus.transport.frames import FRAME_BYTES_MAX, FrameError, FrameWriter
 from quorate.consensus.transport.handshake import Identity, Reason
@@ -25,6 +24,7 @@ from quorate.consensus.transport.link_setup import LinkSetup
 from quorate.consensus.transport.listener import Listener
 from quorate.consensus.transport.resolver import Resolver
 from quorate.consensus.transport.stream import OUT_BYTES_MAX, READ_BYTES
+from quorate.consensus.transport.tls_files import TlsFiles
 from quorate.consensus.transport.tls_identity import TlsIdentity
 
 IDLE_S = 3.5  # a link is closed after this long without data, which means three missed pings

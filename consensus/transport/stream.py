@@ -147,3 +147,15 @@ class Stream:
             return self.sock.send(data)
         except BlockingIOError:
             return 0
+
+
+def describe_tls_error(error: ssl.SSLError, who: str) -> str:
+    """Describe an OpenSSL error in one sentence."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"the certificate of {who} is not accepted: {error.verify_message}"
+    reason = (error.reason or str(error)).replace("_", " ").lower()
+    if "did not return a certificate" in reason:
+        return f"{who} presented no certificate"
+    if "alert" in reason and ("certificate" in reason or "unknown ca" in reason):
+        return f"{who} does not accept the certificate of this node: {reason.partition('alert ')[2]}"
+    return f"TLS with {who} failed: {reason}"

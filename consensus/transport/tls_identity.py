@@ -12,7 +12,7 @@ import logging
 from datetime import UTC, datetime, timedelta
 
 from quorate.consensus.errors import CertificateError
-from quorate.consensus.transport.certificates import TlsFiles, earliest_expiry, tls_contexts
+from quorate.consensus.transport.tls_files import TlsFiles
 
 EXPIRES_SOON = timedelta(days=30)
 CHECK_EVERY_S = 10.0
@@ -30,9 +30,8 @@ class TlsIdentity:
     def __init__(self, files: TlsFiles, node: str, now: float) -> None:
         self._files = files
         self._node = node
-        self.contexts = tls_contexts(files, node)
+        self._load()
         self._last_contents = files.contents()
-        self._expiry = earliest_expiry(files)
         self._check_at = now
         self._warn_at = now
         self.check_files(now)
@@ -63,10 +62,16 @@ class TlsIdentity:
                 "certificate_expires_soon %s on %s UTC: %s", self._expiry.file, f"{self.ends:%Y-%m-%d %H:%M}", advice
             )
 
+    def _load(self) -> None:
+        # Imported late, because a node without TLS does not need the X.509 parser.
+        from quorate.consensus.transport.certificates import earliest_expiry, tls_contexts
+
+        self.contexts = tls_contexts(self._files, self._node)
+        self._expiry = earliest_expiry(self._files)
+
     def _reload(self) -> None:
         try:
-            self.contexts = tls_contexts(self._files, self._node)
-            self._expiry = earliest_expiry(self._files)
+            self._load()
         except CertificateError as error:
             _log.warning("certificate_not_renewed: %s; still using the old certificate", error)
             return

@@ -25,10 +25,8 @@ import typer
 from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
-from quorate.cluster.cli.monitoring.doctor import print_findings
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_either
-from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
 from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
@@ -53,8 +51,6 @@ THREAD_START_POLLS = 10  # counted instead of timed, so that a suspended process
 # A shutdown that outlasts the grace period by this much is aborted. The docs advise orchestrators to allow 15 s.
 SHUTDOWN_MARGIN_S = 60.0
 EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
-# At the default threshold of 700 objects, garbage collection is an eighth of a task's cost, yet tasks create no cycles.
-GC_THRESHOLD = (50_000, 20, 50)
 
 
 def _read_config(context: typer.Context, path: Path | None) -> Path | None:
@@ -114,6 +110,8 @@ def node(
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
     """Print the problems that would affect this node, without starting it."""
+    from quorate.cluster.cli.monitoring.doctor import print_findings
+    from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
     from quorate.cluster.node.monitoring.machine import inspect_machine
     from quorate.cluster.node.start_check import start_problems
     from quorate.cluster.server.guard import Guard
@@ -196,9 +194,7 @@ def _serve(settings: NodeSettings, stop: StopFlag, is_started: threading.Event, 
         running.start()
         is_started.set()
         server.start()
-        gc.collect()
         gc.freeze()  # scanning the imported objects would delay heartbeats by 20 ms in every full collection
-        gc.set_threshold(*GC_THRESHOLD)
         ready = {"name": settings.name, "pid": os.getpid(), "peer": settings.listen, "api": settings.api}
         text = f"node {settings.name} serves {settings.api}, Raft address {settings.listen}, pid {os.getpid()}"
         print_either(json_output, ready, text)

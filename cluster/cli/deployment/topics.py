@@ -10,7 +10,8 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.outcome import JsonOption, reporting_errors
-from quorate.cluster.cli.terminal import echo, new_table, print_json, print_table
+from quorate.cluster.cli.tables import new_table, print_table
+from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.settings import NodeSettings

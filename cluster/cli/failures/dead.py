@@ -32,7 +32,8 @@ from quorate.cluster.cli.failures.task_text import (
 )
 from quorate.cluster.cli.known_handlers import HandlerOption
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, WhoOption, YesOption, error_exit, local_time
-from quorate.cluster.cli.terminal import Columns, counted, echo, print_either, print_json, print_table, table_of
+from quorate.cluster.cli.tables import Columns, print_table, table_of
+from quorate.cluster.cli.terminal import counted, echo, print_either, print_json
 from quorate.cluster.client.administration.newest_dead import NewestDead
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.json_tasks import parse_arguments

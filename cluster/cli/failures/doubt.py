@@ -25,7 +25,8 @@ from quorate.cluster.cli.outcome import (
     error_exit,
     local_time,
 )
-from quorate.cluster.cli.terminal import Columns, counted, echo, print_json, print_table, table_of
+from quorate.cluster.cli.tables import Columns, print_table, table_of
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import DoubtView, OvertakenView

@@ -9,8 +9,6 @@ from functools import partial
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
-from rich.progress import BarColumn, Progress, TextColumn
 
 from quorate.cluster.cli.outcome import local_time
 from quorate.cluster.client.submitting.json_tasks import visible_arguments
@@ -41,6 +39,9 @@ def label(handler: str, kind: str, description: TaskDescription | RunView | None
 @contextmanager
 def search_progress() -> Iterator[Callable[..., None]]:
     """Show a progress bar until the search ends, and yield the function that sets its `total` and `completed`."""
+    from rich.console import Console  # most users of this module do not need Rich
+    from rich.progress import BarColumn, Progress, TextColumn
+
     with Progress(TextColumn("searching"), BarColumn(), console=Console(stderr=True), transient=True) as progress:
         yield partial(progress.update, progress.add_task("searching", total=None))
 

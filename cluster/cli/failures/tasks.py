@@ -17,7 +17,8 @@ from quorate.cluster.cli.failures.past_times import past_ms, past_option
 from quorate.cluster.cli.failures.task_text import TenantOption, label, search_progress
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, key_argument, local_time, seconds
-from quorate.cluster.cli.terminal import Columns, counted, echo, print_json, print_table, table_of
+from quorate.cluster.cli.tables import Columns, print_table, table_of
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import HistoryPage, RunView, TaskFilter

@@ -23,7 +23,8 @@ from rich.markup import escape
 from rich.table import Column, Table
 
 from quorate.cluster.cli.outcome import seconds
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.tables import print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.audit import AuditResult, audit_tasks
 from quorate.cluster.local.demo.effects import Effects

@@ -6,7 +6,8 @@ from dataclasses import asdict
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, seconds
-from quorate.cluster.cli.terminal import Columns, print_json, print_table, table_of
+from quorate.cluster.cli.tables import Columns, print_table, table_of
+from quorate.cluster.cli.terminal import print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import LabelView
 

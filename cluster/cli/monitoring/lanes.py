@@ -14,7 +14,8 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, answered, local_time, seconds
-from quorate.cluster.cli.terminal import new_table, print_json, print_table
+from quorate.cluster.cli.tables import new_table, print_table
+from quorate.cluster.cli.terminal import print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import BacklogView, LanesView
 

@@ -15,7 +15,8 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import JsonOption, answered
-from quorate.cluster.cli.terminal import counted, echo, new_table, print_json, print_table
+from quorate.cluster.cli.tables import new_table, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.views import NodeView, PeerView
 

@@ -16,7 +16,8 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.task_text import TenantOption, as_json, label
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, WhoOption, local_time, seconds
-from quorate.cluster.cli.terminal import counted, echo, print_json, print_table
+from quorate.cluster.cli.tables import print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.node.queues.unfinished_pages import RUNNING, STATES, WAITING

@@ -23,7 +23,8 @@ from rich.text import Text
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.monitoring.lanes import MEBIBYTE, backlog_table
 from quorate.cluster.cli.outcome import JsonOption, answered, duration_option, local_time, seconds
-from quorate.cluster.cli.terminal import PlainConsole, new_table, print_json
+from quorate.cluster.cli.tables import PlainConsole, new_table
+from quorate.cluster.cli.terminal import print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.node.monitoring.activity import Activity, ClusterSample, activity
 from quorate.cluster.values.errors import Refused, Unavailable

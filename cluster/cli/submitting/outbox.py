@@ -17,7 +17,8 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.task_text import decoded_arguments
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.outcome import JsonOption, local_time, reporting_errors
-from quorate.cluster.cli.terminal import Columns, counted, echo, print_json, print_table, table_of
+from quorate.cluster.cli.tables import Columns, print_table, table_of
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.outbox.database import connector, database_of, describe_error
 from quorate.cluster.outbox.outbox import Outbox

@@ -15,7 +15,8 @@ import typer
 from quorate.cluster.cli.cluster_command import with_client, with_client_reserving
 from quorate.cluster.cli.failures.task_text import ArgsOption
 from quorate.cluster.cli.outcome import JsonOption, WhoOption, duration_option, local_time, seconds
-from quorate.cluster.cli.terminal import echo, new_table, print_either, print_json, print_table
+from quorate.cluster.cli.tables import new_table, print_table
+from quorate.cluster.cli.terminal import echo, print_either, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.schedule_calls import FIRE_TIMES_SHOWN
 from quorate.cluster.client.submitting.json_tasks import parse_arguments

@@ -17,8 +17,6 @@ from pathlib import Path
 from typing import Annotated, Any
 
 import typer
-from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from quorate.cluster.cli.derived_options import expanding
 from quorate.cluster.cli.failures.task_text import ArgsOption
@@ -139,6 +137,9 @@ def _keys(values: Sequence[str]) -> list[int | str]:
 
 
 def _submit_file(client: Client, tasks: TaskFile) -> Totals:
+    from rich.console import Console  # a single task does not need Rich
+    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
+
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
     with tasks, Progress(*columns, console=Console(stderr=True)) as progress:
         bar = progress.add_task("submitting", total=tasks.count, completed=tasks.acknowledged_count)

@@ -11,7 +11,8 @@ import typer
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.local.reloading import RELOAD_S, reload_everywhere, require_live, summary
 from quorate.cluster.cli.outcome import JsonOption, TimeoutOption, WhoOption, answered, local_time
-from quorate.cluster.cli.terminal import counted, echo, new_table, print_json, print_table
+from quorate.cluster.cli.tables import new_table, print_table
+from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.views import HandlersView

@@ -16,7 +16,8 @@ from rich.table import Table
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.known_handlers import warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, WhoOption, YesOption, local_time
-from quorate.cluster.cli.terminal import echo, new_table, print_either, print_json, print_table
+from quorate.cluster.cli.tables import new_table, print_table
+from quorate.cluster.cli.terminal import echo, print_either, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused

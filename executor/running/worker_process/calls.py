@@ -54,6 +54,7 @@ from quorate.executor.values.encoding.payload import (
 )
 from quorate.executor.values.encoding.time_zones import split_zones
 from quorate.executor.values.task import Fault, Status
+from quorate.executor.values.text.printable import utf8_safe
 
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
@@ -344,11 +345,6 @@ def _fault(error: BaseException, policy: Retry | None) -> Fault:
         return Fault(classes)
     except BaseException:
         return Fault()
-
-
-def utf8_safe(text: str) -> str:
-    """Replace characters that cannot be encoded as UTF-8."""
-    return text.encode("utf-8", "replace").decode()
 
 
 def _error_text(text: str) -> str:

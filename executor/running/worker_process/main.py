@@ -35,7 +35,7 @@ from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
 from quorate.executor.running.ipc.frames import PROTOCOL
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import WorkerSpec
-from quorate.executor.running.worker_process.calls import CallResolver, utf8_safe
+from quorate.executor.running.worker_process.calls import CallResolver
 from quorate.executor.running.worker_process.django_connections import close_connections
 from quorate.executor.running.worker_process.fork_guard import ForkGuard
 from quorate.executor.running.worker_process.forms.loop_form import LoopForm
@@ -55,6 +55,7 @@ from quorate.executor.running.worker_process.side_thread import SideThread
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
 from quorate.executor.running.worker_process.task_threads import TaskThreads
 from quorate.executor.values.task import Form
+from quorate.executor.values.text.printable import utf8_safe
 
 LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
 

@@ -23,8 +23,9 @@ from typing import NoReturn
 from quorate.executor.errors import HandlerLoadError
 from quorate.executor.running.ipc.descriptors import receive, send
 from quorate.executor.running.ipc.worker_spec import WorkerSpec, read_request
-from quorate.executor.running.worker_process.calls import ERROR_CHARS_MAX, utf8_safe
+from quorate.executor.running.worker_process.calls import ERROR_CHARS_MAX
 from quorate.executor.running.worker_process.main import Preloaded, preload
+from quorate.executor.values.text.printable import utf8_safe
 
 # Runs a worker in this process once a byte arrives on the descriptor.
 RunWorker = Callable[[WorkerSpec, int, Preloaded], NoReturn]

@@ -13,6 +13,11 @@ def printable(text: str) -> str:
     return _UNSAFE.sub(lambda found: _escape(ord(found[0])), text)
 
 
+def utf8_safe(text: str) -> str:
+    """Replace characters that cannot be encoded as UTF-8."""
+    return text.encode("utf-8", "replace").decode()
+
+
 def printable_json(line: str) -> str:
     r"""Return a line of JSON with each control character written as `\uXXXX`. It parses to the same value."""
     return _UNSAFE.sub(lambda found: f"\\u{ord(found[0]):04x}", line)

@@ -10,15 +10,20 @@ import pytest
 
 pytestmark = pytest.mark.integration
 
-LIBRARIES = {"confluent_kafka", "cryptography", "grpc", "psutil", "pyroaring", "pysyncobj"}
+LIBRARIES = {"confluent_kafka", "cryptography", "grpc", "psutil", "pyroaring", "pysyncobj", "rich"}
 
 
 @pytest.mark.parametrize(
     ("wanted", "carried"),
-    [("TaskDead, NewTask", set()), ("Client, AsyncClient, TaskGroup", {"grpc"}), ("Node", LIBRARIES - {"grpc"})],
+    [
+        ("cluster import TaskDead, NewTask", set()),
+        ("cluster import Client, AsyncClient, TaskGroup", {"grpc"}),
+        ("cluster import Node", LIBRARIES - {"grpc", "rich"}),
+        ("cluster.cli.submitting import result, status, submit, wait", {"grpc"}),
+    ],
 )
 def test_an_import_loads_only_the_required_libraries(wanted: str, carried: set[str]) -> None:
-    program = f"import sys; from quorate.cluster import {wanted}; print(*sys.modules)"
+    program = f"import sys; from quorate.{wanted}; print(*sys.modules)"
     ended = subprocess.run(
         [sys.executable, "-c", program],
         cwd=Path(__file__).parents[3],

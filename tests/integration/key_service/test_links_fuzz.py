@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
-from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.dialer import DIAL_DELAY_S, REDIAL_S
 from quorate.consensus.transport.frames import FrameWriter
 from quorate.consensus.transport.handshake import (
@@ -26,6 +25,7 @@ from quorate.consensus.transport.handshake import (
 )
 from quorate.consensus.transport.link_setup import HANDSHAKE_S
 from quorate.consensus.transport.links import Connected, SocketLinks
+from quorate.consensus.transport.tls_files import TlsFiles
 from tests.integration.key_service.raw_peer import CLUSTER, Clock, Loop, RawPeer, ordered_addresses
 from tests.waiting import restart_timeout
 

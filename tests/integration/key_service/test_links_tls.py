@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
-from quorate.consensus.transport.certificates import TlsFiles
 from quorate.consensus.transport.handshake import Hello, Identity, Reason
 from quorate.consensus.transport.link_setup import HANDSHAKE_S
 from quorate.consensus.transport.links import Connected, Disconnected, Received, SocketLinks
 from quorate.consensus.transport.stream import OUT_BYTES_MAX
+from quorate.consensus.transport.tls_files import TlsFiles
 from quorate.consensus.transport.tls_identity import CHECK_EVERY_S
 from tests.integration.key_service.raw_peer import CLUSTER, WITHIN_S, Clock, Loop, RawPeer, ordered_addresses
 

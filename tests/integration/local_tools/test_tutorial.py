@@ -14,7 +14,8 @@ import pytest
 
 from quorate import NodeSettings
 from quorate.cluster.values.configuration.api_roles import read_callers
-from quorate.consensus.transport.certificates import TlsFiles, tls_contexts
+from quorate.consensus.transport.certificates import tls_contexts
+from quorate.consensus.transport.tls_files import TlsFiles
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
 

@@ -16,13 +16,8 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 
 from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.authority import make_authority, make_node_certificate, make_worker_certificate
-from quorate.consensus.transport.certificates import (
-    TlsFiles,
-    certificate_end,
-    certified_uris,
-    load_certificate,
-    tls_contexts,
-)
+from quorate.consensus.transport.certificates import certificate_end, certified_uris, load_certificate, tls_contexts
+from quorate.consensus.transport.tls_files import TlsFiles
 from quorate.consensus.transport.tls_identity import WARN_EVERY_S, TlsIdentity
 
 pytestmark = pytest.mark.unit
