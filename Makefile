@@ -77,19 +77,19 @@ lint: $(VENV)/.installed
 
 unit: $(VENV)/.installed
 	@echo "== unit and property tests"
-	@PYTHONHASHSEED=0 $(PYTEST) -n 3 --dist worksteal -m unit --durations=10 $(TESTS) $(NONE_IS_FINE)
+	@PYTHONHASHSEED=0 $(PYTEST) -n 3 --dist worksteal --kind unit --kind property --durations=10 $(TESTS) $(NONE_IS_FINE)
 
 # Simulations only compute, so there is one process per core, and the tests are handed out one by one.
 simulations: $(VENV)/.installed
 	@echo "== simulations"
 	@PYTHONHASHSEED=0 $(PYTEST) -n $(JOBS) --dist load --maxschedchunk 1 \
-		-m "simulation$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+		--kind simulation -m "simulation$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
 
 integration: $(VENV)/.installed
 	@echo "== integration and chaos tests"
 	@$(PYTEST) -n $(CONCURRENT_FILES) --dist loadfile --no-loadscope-reorder \
-		-m "not unit and not simulation and not alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
-	@$(PYTEST) -m "alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+		--kind integration -m "not alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+	@$(PYTEST) --kind integration -m "alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
 
 # Try new seeds of the simulations and new examples of the properties for MINUTES. ARGS='--only journal' selects by name.
 explore: $(VENV)/.installed
@@ -101,7 +101,7 @@ unit-newest:
 
 # Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
 coverage: $(VENV)/.installed
-	@$(BIN)/python -m pytest -n 2 -m unit --cov --cov-report=term:skip-covered $(TESTS)
+	@$(BIN)/python -m pytest -n 2 --kind unit --kind property --cov --cov-report=term:skip-covered $(TESTS)
 
 # Simulate consensus under faults. SEEDS=2000 runs more seeds; SEED=7 ARGS=--trace replays one; ARGS=--shrink minimizes its faults.
 # WORLD=lanes simulates the executor's scheduler, and WORLD=dispatch whole nodes.

@@ -23,6 +23,8 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 from tests import cpu_shares, durations, hypothesis_profiles, shared_broker, waiting
 
+pytest_plugins = ["tests.kinds"]
+
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
 BROKER_ADDRESS = pytest.StashKey[str]()
 BROKER_FOLDER = pytest.StashKey[Path]()

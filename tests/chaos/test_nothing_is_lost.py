@@ -24,7 +24,7 @@ from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import NodeView
 from tests.waiting import leader_of
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = '''
 import os, time

@@ -14,8 +14,6 @@ import pytest
 from quorate.consensus.storage.disk import DirectoryDisk, Disk, DiskFailed
 from tests.simulation.machines.disk import SimDisk
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture(params=["directory", "simulated"])
 def disk(request: pytest.FixtureRequest, tmp_path: Path) -> Disk:

@@ -9,8 +9,6 @@ from tests.dispatch.options import cancelling_at_takeover, cancelling_while_cut
 from tests.dispatch.run import play, simulated
 from tests.dispatch.scenario import ONE_WAY_CUTS, PLAIN, Change, Scenario, Submit
 
-pytestmark = pytest.mark.simulation
-
 
 @pytest.mark.parametrize("fault", ["cut", *ONE_WAY_CUTS])
 def test_the_new_owner_of_a_delayed_task_does_not_override_its_success_on_the_evicted_owner(fault: str) -> None:

@@ -13,8 +13,6 @@ from tests.dispatch.limits import HELD_TENANT, PURGED_TENANT
 from tests.dispatch.run import simulated
 from tests.dispatch.scenario import ONCE, PLAIN, Change, Scenario, Submit
 
-pytestmark = pytest.mark.simulation
-
 ACTS_S = 6.0
 
 

@@ -6,8 +6,6 @@ import pytest
 
 from tests.dispatch.run import play_seed
 
-pytestmark = pytest.mark.simulation
-
 
 @pytest.mark.parametrize("seed", range(98, 106))
 def test_a_random_scenario_keeps_the_invariants(seed: int) -> None:

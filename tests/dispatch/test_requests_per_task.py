@@ -4,15 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 
-import pytest
-
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.consensus.ledger.commands import Opcode
 from tests.dispatch import handing_on
 from tests.dispatch.ledger import Replica
 from tests.dispatch.run import simulated
-
-pytestmark = pytest.mark.simulation
 
 
 def calls_by_turn(scenario, monkeypatch):

@@ -25,7 +25,7 @@ from tests.dispatch import (
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.run import play, play_seed
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 CASES = (
     *("handover", "rescan", "rescan from checkpoint", "late commit", "reread", "borrowed", "copied_forward"),

@@ -7,7 +7,7 @@ import pytest
 from tests.lanes.plan import SHAPES, draw_plan
 from tests.lanes.rolling import RollingWorld
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 
 @pytest.mark.parametrize("seed", range(len(SHAPES)))

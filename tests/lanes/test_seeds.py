@@ -15,7 +15,7 @@ import pytest
 from tests.lanes.mutants import MUTANTS
 from tests.lanes.run import play_seed
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 SEEDS = 90  # about eight per workload shape; `make explore` tries others

@@ -13,7 +13,7 @@ from tests.lanes.plan import Plan, Stream, fixed, kind
 from tests.lanes.runner import Run, SimulatedRunner
 from tests.lanes.world import Observer, World
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.timeout(900)
 
 UNTIL_S = 8.0
 

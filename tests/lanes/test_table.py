@@ -6,7 +6,7 @@ import pytest
 
 from tests.lanes.table import bimodal
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 SECONDS = 200.0
 

@@ -15,7 +15,7 @@ from quorate.executor.values.stats import Bottleneck
 from tests.lanes.plan import Plan, Stream, kind
 from tests.lanes.world import MEMORY_LIMIT_BYTES, Observer, World
 
-pytestmark = [pytest.mark.simulation, pytest.mark.parametrize("seed", range(3)), pytest.mark.slow]
+pytestmark = [pytest.mark.parametrize("seed", range(3)), pytest.mark.slow]
 
 CORES = 2
 WARM_UP_S, END_S = 10.0, 25.0

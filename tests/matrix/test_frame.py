@@ -20,7 +20,6 @@ from tests.matrix.results import Result
 from tests.matrix.table import format_result, matrix_of, render
 
 ROOT = Path(__file__).parents[2]
-pytestmark = pytest.mark.unit
 
 REAL_CELLS_MIN = 60
 DONE_ONCE = Ending(end=End.DONE, effects=1)

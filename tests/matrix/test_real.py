@@ -19,7 +19,7 @@ from tests.matrix.cluster import NAMES, Cluster
 from tests.matrix.points import BY_NAME
 from tests.matrix.real import CellRunner, has_ended
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(300), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 
 Played = dict[int, tuple[Cell, Ending]]
 

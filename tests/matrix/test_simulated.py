@@ -13,7 +13,7 @@ from tests.matrix.points import BY_NAME
 from tests.matrix.results import applicable
 from tests.matrix.simulated import play
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 SEEDS = range(4)
 

@@ -9,8 +9,6 @@ import pytest
 
 from tests.released.interface import breaks, describe
 
-pytestmark = pytest.mark.unit
-
 RELEASES = sorted(Path(__file__).parent.glob("*.json"))
 
 

@@ -16,7 +16,7 @@ from tests.chaos.upgrades.versioned_node import unpack
 from tests.released.open_cluster import DELAYED_UNTIL
 
 # open_cluster.py fails by itself when its tasks make no progress.
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(900), pytest.mark.slow, pytest.mark.alone]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow, pytest.mark.alone]
 
 HERE = Path(__file__).parent
 STORED_AT = {

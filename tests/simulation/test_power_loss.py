@@ -14,7 +14,7 @@ import pytest
 
 from tests.simulation.power import MUTANTS
 
-pytestmark = [pytest.mark.simulation, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[2]
 SEEDS = 6

@@ -13,8 +13,6 @@ from tests.simulation.directed import CALL_S, Scenario, commit_a_long_log, plan_
 from tests.simulation.machines.node import SimNode
 from tests.simulation.runs.cluster import Cluster
 
-pytestmark = pytest.mark.simulation
-
 
 @pytest.fixture
 def scenario() -> Scenario:

@@ -26,8 +26,6 @@ from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import Fault, Kind, draw_plan
 from tests.simulation.runs.run import run_plan
 
-pytestmark = pytest.mark.simulation
-
 STEP_ENTRIES_MAX = 600  # some milliseconds of work
 
 

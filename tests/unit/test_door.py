@@ -6,8 +6,6 @@ from importlib import import_module
 
 import pytest
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     "door", ["quorate", "quorate.celery", "quorate.cluster", "quorate.consensus", "quorate.executor"]

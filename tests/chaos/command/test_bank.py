@@ -14,8 +14,6 @@ from quorate.cluster.values.errors import SettingsError
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture(params=["file", "postgres"])
 def database(request: pytest.FixtureRequest) -> str:

@@ -14,7 +14,7 @@ from quorate.cluster.chaos.load.bank import OPENING_CENTS, read_bank, sqlite_add
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = [pytest.mark.chaos, pytest.mark.alone, pytest.mark.timeout(600), pytest.mark.slow]
+pytestmark = [pytest.mark.alone, pytest.mark.timeout(600), pytest.mark.slow]
 
 WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
 SEED = 81880  # isolates the leader during a membership change, then kills a quorum

@@ -13,8 +13,6 @@ import pytest
 
 from quorate.cluster.chaos.injection.machines import SimulatedMachines
 
-pytestmark = pytest.mark.integration
-
 # A pause between the two clock readings lowers their difference, so the largest of several is the most accurate.
 AHEAD = "max({} - time.clock_gettime(time.CLOCK_REALTIME) for _ in range(5))"
 ASK = f"import time; print({AHEAD.format('time.time()')}, time.monotonic())"

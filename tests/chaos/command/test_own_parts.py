@@ -6,7 +6,7 @@ from quorate.cluster.chaos.load.workload import HANDLERS
 from quorate.cluster.chaos.user_config import environment_of, load_user_handler, load_user_settings
 from quorate.cluster.values.errors import SettingsError
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_the_guarantee_is_the_handlers_own():

@@ -11,7 +11,7 @@ from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 
 def test_only_a_node_that_had_a_memory_limit_is_restarted(kafka, topic_prefix, tmp_path):

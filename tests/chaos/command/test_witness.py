@@ -14,8 +14,6 @@ import pytest
 from quorate.cluster.chaos.checking.witness import Witness
 from quorate.cluster.values.errors import SettingsError
 
-pytestmark = pytest.mark.integration
-
 EFFECTS = [7, 3, 7]
 
 

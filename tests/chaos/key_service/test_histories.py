@@ -21,7 +21,7 @@ from tests.chaos.linearizability.key_history import check_keys, key_histories
 from tests.chaos.linearizability.porcupine_checker import check_with_porcupine
 from tests.chaos.linearizability.search import Status
 
-pytestmark = [pytest.mark.chaos, pytest.mark.timeout(900), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 BACK_WITHIN_S = 20.0  # after the last fault: ten election timeouts (9 s), plus up to five process starts
 FAULTS_SHOWN = 3

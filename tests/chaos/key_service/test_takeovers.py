@@ -17,7 +17,7 @@ from tests.chaos.key_service.key_group import KeyGroup
 from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.key_history import check_keys
 
-pytestmark = [pytest.mark.chaos, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 TAKEOVER_S = 20.0
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-import pytest
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
@@ -15,8 +14,6 @@ from tests.chaos.linearizability.porcupine_checker import check_with_porcupine
 from tests.chaos.linearizability.search import Operation, Status, check_linearizable
 from tests.unit.chaos.test_key_history import HONEST, KEY, LIES, Story, operations
 from tests.unit.chaos.test_key_model import STEPS, World, take
-
-pytestmark = pytest.mark.integration
 
 # These violate the order of sessions, which no single key shows. `check_sessions` detects them.
 NOT_IN_A_KEY = {"held by a closed session", "an older session at work after a newer"}

@@ -22,7 +22,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
 from tests.waiting import until_finished
 
-pytestmark = [pytest.mark.chaos, pytest.mark.slow, pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
 QUORATE = Path(sys.executable).with_name("quorate")
 GUARANTEES = ("at_least_once", "exactly_once", "at_most_once")

@@ -16,7 +16,7 @@ from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 60.0
 SUBMIT_EVERY_S = 0.02

@@ -17,7 +17,7 @@ from tests.contracts.runners.parts import CASES, RUNNERS
 from tests.contracts.runners.runner import Runner
 
 # Unless `tests.prepare` has run, the first case of a remote runner builds its worker.
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(400)]
+pytestmark = pytest.mark.timeout(400)
 
 PLAYED = [
     pytest.param(runner, case, id=f"{runner.name}-{case.name}", marks=[pytest.mark.slow] if runner.is_slow else [])

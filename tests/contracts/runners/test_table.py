@@ -9,8 +9,6 @@ from tests.contracts.runners.parts import CASES, RUNNERS
 from tests.contracts.runners.runner import Runner
 from tests.contracts.runners.table import render, table_of
 
-pytestmark = pytest.mark.unit
-
 
 def test_the_page_has_each_case_and_each_runner_and_each_is_kept() -> None:
     kept = {(runner, case): True for runner in RUNNERS for case in CASES}

@@ -1,12 +1,8 @@
 """The tenant, the priority and the last attempt reach the handler, on a node and in the in-memory cluster."""
 
-import pytest
-
 from quorate import Client, Retry, RetryLater, handler
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import MemoryClient, run
-
-pytestmark = pytest.mark.integration
 
 
 @handler(name="until_last_attempt", retry=Retry(max_attempts=3, base_s=0.01))

@@ -11,8 +11,6 @@ from prometheus_client.multiprocess import MultiProcessCollector
 from quorate.executor import Status
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 
-pytestmark = pytest.mark.integration
-
 PAGE = Path(__file__).parents[3] / "docs/use/runs.md"
 HANDLERS = """
 from sqlalchemy import text

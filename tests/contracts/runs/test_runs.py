@@ -17,7 +17,7 @@ from tests.integration.standalone_executor.executor_harness import (
 )
 from tests.timing import first_undisturbed
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = ["tests.contracts.runs.handlers"]
 FORMS = ("plain", "threaded", "async", "batch")

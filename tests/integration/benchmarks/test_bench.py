@@ -22,7 +22,7 @@ from bench.workloads.__main__ import in_pools, on_node
 from bench.workloads.catalog import WORKLOADS
 from tests.chaos.upgrades.versioned_node import unpack_release
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 TINY = ledger.Plan(runs=1, claims_s=0.2, other_s=0.1, idle_s=0.1, stall_s=0.1)
 

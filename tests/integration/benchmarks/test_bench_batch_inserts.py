@@ -10,7 +10,7 @@ import pytest
 
 from tests.integration.checks.postgres_server import PostgresMissing, binaries
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 
 def test_both_handlers_insert_every_row(kafka: str, tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ from bench import submit
 from bench.ceiling import ceiling_tasks_per_s
 from bench.workloads.drain import Backlog, drain
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_a_node_drains_a_prefilled_queue(kafka: str, tmp_path: Path) -> None:

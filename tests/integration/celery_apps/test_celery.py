@@ -20,7 +20,7 @@ from tests.shared_broker import new_prefix
 from tests.timing import first_undisturbed
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 WITHIN_S = 60.0
 

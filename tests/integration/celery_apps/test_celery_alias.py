@@ -10,8 +10,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.integration
-
 PTH = Path(__file__).parents[3] / "quorate" / "quorate.pth"
 USES_CELERY = """
 import celery.app.task, celery.utils.log as log, sys

@@ -13,7 +13,7 @@ from quorate.cluster.local.cluster_file import read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 
 SITE = "tests.integration.celery_apps.celery_site"
 

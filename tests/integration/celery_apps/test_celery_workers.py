@@ -14,12 +14,7 @@ from quorate.testing import in_memory
 from tests.integration.celery_apps.celery_scenarios import NEED_A_NODE, SCENARIOS, celery_worker, write_module
 from tests.shared_broker import new_prefix
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.timeout(300),
-    pytest.mark.filterwarnings("ignore:update_state"),
-    pytest.mark.slow,
-]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:update_state"), pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,6 @@ from quorate.executor.checks import AlreadyMarked, Answer, ask, ask_async
 from tests.integration.checks.attempts import task
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = pytest.mark.integration
 EFFECTS = "CREATE TABLE IF NOT EXISTS effects (task_key BIGINT)"
 
 

@@ -11,8 +11,6 @@ from quorate.executor import Context, checks
 from quorate.executor.checks import Answer, ask
 from tests.integration.checks.attempts import Service, Start, task
 
-pytestmark = pytest.mark.integration
-
 
 def check_of(service: Service) -> checks.callback:
     def was_sent(context: Context) -> bool:

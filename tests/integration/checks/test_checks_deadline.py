@@ -16,7 +16,7 @@ from quorate.executor import checks
 from quorate.executor.checks import Answer, ask
 from tests.integration.checks.attempts import task
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 TIMED_OUT = "did not answer within 0.5 s"
 

@@ -18,7 +18,7 @@ from quorate.executor.checks import Answer, ask
 from tests.integration.checks.attempts import Start, task
 from tests.integration.checks.mail_server import ADDRESS, PASSWORD, USER, MailServer
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 keys = count(100)
 
 

@@ -19,7 +19,6 @@ from tests.integration.checks.attempts import Service, task
 from tests.integration.checks.mail_server import ADDRESS, PASSWORD, USER, MailServer
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = pytest.mark.integration
 Example = Callable[..., Any]
 
 

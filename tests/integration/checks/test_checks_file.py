@@ -11,8 +11,6 @@ from quorate.executor import checks
 from quorate.executor.checks import AlreadyMarked, Answer, ask
 from tests.integration.checks.attempts import Start, task
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.mark.parametrize(
     ("point", "expected"), [("began", Answer.NOT_DONE), ("written", Answer.NOT_DONE), ("named", Answer.DONE)]

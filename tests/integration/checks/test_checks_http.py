@@ -10,7 +10,6 @@ from quorate.executor import checks
 from quorate.executor.checks import Answer, ask, ask_async
 from tests.integration.checks.attempts import Service, Start, task
 
-pytestmark = pytest.mark.integration
 PLACE = "{idempotency_key}"
 TOKEN = "t0p-s3cret-token"
 

@@ -15,8 +15,6 @@ from quorate.executor.checks import AlreadyMarked, Answer, ask
 from tests.integration.checks.attempts import Attempt, Start, task
 from tests.integration.checks.postgres_server import PostgresServer
 
-pytestmark = pytest.mark.integration
-
 
 class Store:
     """A database, with its check and methods to start attempts and read their effects."""

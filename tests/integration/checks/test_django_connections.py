@@ -15,7 +15,7 @@ from tests.integration.checks.postgres_server import PostgresServer
 from tests.integration.runners.runner_driver import Runner
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 ENDS_ITS_SESSION = "SELECT pg_terminate_backend(pg_backend_pid())"
 CALLS = [

@@ -15,8 +15,6 @@ from quorate import AmbiguousOptionWarning, AsyncClient, Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
 
-pytestmark = pytest.mark.integration
-
 SOURCE = """
 import warnings
 from quorate import Client, handler

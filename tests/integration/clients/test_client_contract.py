@@ -42,7 +42,7 @@ from tests.integration.clients.contract_handlers import Doubled, Price, noted
 from tests.secured_kafka import SecuredKafka, write_properties
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]  # the first test of a Kafka version downloads it
+pytestmark = pytest.mark.timeout(240)  # the first test of a Kafka version downloads it
 
 WITHIN_S = 30.0
 

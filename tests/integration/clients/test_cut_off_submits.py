@@ -20,8 +20,6 @@ from quorate.consensus import KeyService
 from quorate.executor import Guarantee, Handler
 from tests.timing import assert_fast_once, timed
 
-pytestmark = pytest.mark.integration
-
 
 def test_submits_without_a_quorum_fail_as_unavailable_within_the_timeout(
     kafka: str, topic_prefix: str, tmp_path: Path

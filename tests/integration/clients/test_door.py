@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.integration
-
 LIBRARIES = {"confluent_kafka", "cryptography", "grpc", "psutil", "pyroaring", "pysyncobj", "rich"}
 
 

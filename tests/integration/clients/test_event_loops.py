@@ -15,8 +15,6 @@ from quorate.cluster.testing.memory_cluster import MemoryCluster
 from tests.integration.clients.memory_server import served
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
-
 WITHIN_S = 15.0  # much later, gRPC drops an unused connection by itself
 
 

@@ -12,7 +12,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.clients import fan_out_handlers
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 
 PARTS = 3000
 WITHIN_S = 90.0

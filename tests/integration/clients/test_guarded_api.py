@@ -21,7 +21,7 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.consensus import make_authority, make_node_certificate
 from quorate.consensus.transport.authority import make_worker_certificate
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
 WITHIN_S = 40.0
 HANDLERS = "tests.integration.failed_tasks.settled_handlers,tests.integration.runners.parent_handlers"

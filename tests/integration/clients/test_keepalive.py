@@ -21,7 +21,7 @@ from quorate.executor.rpc import RemoteWorker, node_choice
 from quorate.executor.running.remote_workers.grpc_options import PING_EVERY_MS
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
 FASTER = 20
 INTERVALS = ("grpc.keepalive_time_ms", "grpc.http2.min_ping_interval_without_data_ms")

@@ -8,8 +8,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.mark.parametrize("system", ["darwin", "win32"])
 def test_testing_and_submitting_work_without_linux(system: str, tmp_path: Path) -> None:

@@ -17,7 +17,6 @@ from quorate.cluster.node.submitting.call_check import module_mismatch_warning
 SOURCE = "from quorate import handler\n@handler\ndef same_name_send(): return __name__\n"
 
 
-@pytest.mark.integration
 def test_the_caller_is_warned(kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("same_name_mails", "same_name_sms"):
         (tmp_path / f"{name}.py").write_text(SOURCE)
@@ -41,7 +40,6 @@ def test_the_caller_is_warned(kafka: str, topic_prefix: str, tmp_path: Path, mon
         cluster.down()
 
 
-@pytest.mark.unit
 @pytest.mark.parametrize(
     ("submitted", "loaded", "is_warned"),
     [
@@ -58,7 +56,6 @@ def test_only_an_evidently_different_module_is_warned_of(submitted: str, loaded:
     assert bool(module_mismatch_warning("send", submitted, loaded)) == is_warned
 
 
-@pytest.mark.unit
 def test_a_node_knows_the_modules_of_handlers_that_only_other_nodes_have() -> None:
     news = decode_news(encode_news(NodeNews(handlers=("send",), modules={"send": "mails"})))
     assert HandlerDirectory.of([news]).modules == {"send": {"mails"}}

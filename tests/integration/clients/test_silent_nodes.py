@@ -27,7 +27,7 @@ from quorate.executor.rpc import RemoteWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 from tests.waiting import WITHIN_S, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 NO_TASKS = DelayedPage(tasks=(), count=0, looked=0, total=0)
 BELOW_CONNECT_TIMEOUT_S, BELOW_SCAN_TIMEOUT_S = 3.5, 14.0

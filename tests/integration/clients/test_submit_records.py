@@ -24,8 +24,6 @@ from quorate.cluster.values.task import Submitted
 from quorate.consensus import KeyService
 from quorate.executor import Guarantee, Handler
 
-pytestmark = pytest.mark.integration
-
 DIGEST = tenant_digest("acme")
 TASK = replace(new_task("mail", [1]), kind="bulk", priority="high", tenant="acme")
 

@@ -14,7 +14,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.server.api_server import THREADS
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 HANDLERS = """
 import asyncio, os

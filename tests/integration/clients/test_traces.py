@@ -13,7 +13,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 HANDLERS = ("in_a_process", "in_a_thread", "in_a_loop", "at_the_second_attempt")
 WITHIN_S = 40.0

@@ -18,7 +18,7 @@ from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import TIER_PARTITIONS, all_topics, delay_group, delay_topic
 from quorate.cluster.values.timing import WhenDue
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 WITHIN_S = 30.0
 COUNT = 4 * TIER_PARTITIONS * CHUNK_RECORDS

@@ -14,7 +14,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState, TaskStatus
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.delays.delayed_handlers", "tests.integration.guarantees.result_handlers")
 WITHIN_S = 60.0

@@ -25,7 +25,7 @@ from tests.integration.limits.test_steering import await_limit
 from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 HANDLERS = ("tests.integration.delays.delayed_handlers",)
 WITHIN_S = 60.0

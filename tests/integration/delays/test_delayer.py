@@ -35,7 +35,7 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.cluster.values.log.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
 from quorate.consensus import KeyService
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 WITHIN_S = 30.0
 

@@ -16,8 +16,6 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import KeyService, Refused
 from quorate.executor import encode_arguments
 
-pytestmark = pytest.mark.integration
-
 WITHIN_S = 10.0
 
 

@@ -16,7 +16,7 @@ from quorate.executor import Guarantee, Handler
 from tests.integration.delays.test_paused_schedule import harness  # noqa: F401
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_held_firings_are_logged_once(harness, caplog):  # noqa: F811

@@ -15,7 +15,7 @@ from quorate.cluster.values.views import ScheduleView
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 HANDLERS = ("tests.integration.delays.scheduled_handlers",)
 WITHIN_S = 60.0

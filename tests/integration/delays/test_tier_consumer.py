@@ -5,15 +5,12 @@ from __future__ import annotations
 import time
 from contextlib import closing
 
-import pytest
 from confluent_kafka import KafkaError
 
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
 from quorate.cluster.values.log.topics import delay_topic
 from tests.integration.dispatch.scanned_log import WITHIN_S, store
 from tests.mock_kafka import OFFSET_FETCH, MockKafka
-
-pytestmark = pytest.mark.integration
 
 
 def test_reading_starts_although_the_first_queries_for_committed_offsets_fail() -> None:

@@ -23,7 +23,7 @@ from tests.integration.dependencies import handlers
 from tests.integration.dependencies.handlers import after_keys, after_order, after_part, after_values, noted
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 
 WITHIN_S = 60.0
 HOUR_S = 3600.0

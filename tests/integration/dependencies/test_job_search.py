@@ -1,7 +1,5 @@
 """The search for a job's dependents, on librdkafka's mock broker and a ledger of one node."""
 
-import pytest
-
 from quorate.cluster.kafka.access.clients import new_producer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.task_status.jobs import Jobs
@@ -14,8 +12,6 @@ from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService
 from quorate.executor.internal_api import pack_keys
 from tests.mock_kafka import MockKafka
-
-pytestmark = pytest.mark.integration
 
 WITHIN_S = 30.0
 

@@ -22,7 +22,7 @@ from tests.integration.dependencies.test_after import HOUR_S, WITHIN_S, settle
 from tests.integration.topics.test_continued_checks import await_commits, delete_all
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 Start = Callable[[], tuple[Node, Client]]
 

@@ -18,7 +18,7 @@ from tests.integration.limits.test_steering import await_limit
 from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 WITHIN_S = 50.0  # less than the handlers' wait_s, so a batch that does not fill fails its test
 OTHERS = ["ok"] * (SIZE - 1)

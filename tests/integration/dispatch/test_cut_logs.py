@@ -19,7 +19,7 @@ from tests.integration.delays.test_delayer import DelayerHarness
 from tests.integration.dispatch.scanned_log import QUEUE, ScannedLog, committed, store
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 KEPT, LOST, NEW = range(1, 41), range(1001, 1061), range(2001, 2151)
 END = len(KEPT) + len(LOST)

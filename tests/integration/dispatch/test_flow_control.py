@@ -19,7 +19,7 @@ from quorate.executor import encode_arguments
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 WITHIN_S = 30.0
 

@@ -26,7 +26,7 @@ from quorate.cluster.values.log.topics import tasks_topic
 from tests.integration.dispatch.scanned_log import GRANT, QUEUE, WITHIN_S, ScannedLog, commit, committed, store
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 RECORDS = 400
 KEYS = list(range(RECORDS))  # each key equals its offset

@@ -24,7 +24,7 @@ from tests.integration.dispatch import ordered_handlers
 from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 
 WITHIN_S = 90.0
 EXAMPLES = Path(__file__).parents[3] / "examples"

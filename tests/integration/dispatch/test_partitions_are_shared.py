@@ -17,7 +17,7 @@ from quorate.cluster.values.log.ownership import Grant
 from quorate.consensus import KeyService
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 WITHIN_S = 30.0
 LEASE_S = 600.0  # so that no number moves because a session ended

@@ -25,7 +25,7 @@ from tests.integration.dispatch.scanned_log import committed
 from tests.integration.failed_tasks.ledger_member import ledger_member
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 BACKLOG = 7_000
 PROBES = 24  # several for each partition

@@ -15,7 +15,7 @@ from quorate.cluster.values.log.topics import PARTITIONS
 from tests.integration.dispatch.queued_cluster import WITHIN_S, QueuedCluster
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 # Under CPU pressure, node4 runs as few as two long tasks at once, so no test relies on more.
 WORKERS = {"node1": 1, "node2": 1, "node3": 1, "node4": 6}

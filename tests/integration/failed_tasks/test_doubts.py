@@ -21,7 +21,7 @@ from tests.integration.failed_tasks.ledger_member import ledger_member, reborn
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = ("tests.integration.failed_tasks.doubted_handlers",)
 WITHIN_S = 60.0

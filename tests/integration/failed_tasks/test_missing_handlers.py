@@ -17,7 +17,7 @@ from tests.integration.limits.test_steering import await_limit, codes
 from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 TASKS, WITHIN_S = 40, 30.0
 OLD = """

@@ -5,8 +5,6 @@ from __future__ import annotations
 import queue
 import time
 
-import pytest
-
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
@@ -14,8 +12,6 @@ from quorate.cluster.node.dead_letters.settled_records import SettledRecords
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_dead, encode_settlement
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.log.topics import dead_topic
-
-pytestmark = pytest.mark.integration
 
 WITHIN_S = 20.0
 DONE, SUCCEEDED, OPEN, BEHIND = 1, 2, 3, 4

@@ -29,7 +29,7 @@ from tests.integration.failed_tasks.ledger_member import ledger_member
 from tests.shared_broker import new_prefix
 from tests.waiting import each_in_time, until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 30.0

@@ -19,7 +19,7 @@ from quorate.cluster.values.views import DeadFilter
 from tests.shared_broker import new_prefix
 from tests.waiting import leader_of, until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers",)
 WITHIN_S = 60.0

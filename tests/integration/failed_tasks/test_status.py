@@ -17,7 +17,7 @@ from quorate.cluster.values.task import TaskState, TaskStatus
 from tests.integration.failed_tasks.ledger_member import ledger_member
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0

@@ -24,7 +24,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from tests.shared_broker import new_prefix
 from tests.waiting import each_in_time, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 HANDLERS = ("tests.integration.guarantees.cancelled_handlers",)
 WITHIN_S = 30.0

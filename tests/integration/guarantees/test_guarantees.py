@@ -17,7 +17,7 @@ from quorate.cluster.values.task import TaskState
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = ("tests.integration.guarantees.guarded_handlers",)
 WITHIN_S = 60.0

@@ -14,7 +14,7 @@ from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import TaskState, TaskStatus
 from tests.integration.dispatch.spread_submits import submit_spread
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(400), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(400), pytest.mark.slow]
 
 INNOCENT = 40
 DEATHS_MAX = 4 + 5  # one more for each halving of the 41 tasks

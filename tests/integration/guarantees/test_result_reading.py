@@ -27,7 +27,7 @@ from tests.deleted_records import delete_below
 from tests.integration.guarantees.test_results import WITHIN_S, Reader
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 
 @pytest.fixture

@@ -33,7 +33,7 @@ from tests.deleted_records import delete_below
 from tests.shared_broker import new_prefix
 from tests.waiting import leader_of, until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0

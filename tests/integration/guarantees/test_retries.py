@@ -16,7 +16,7 @@ from tests.shared_broker import new_prefix
 from tests.timing import assert_fast_once
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 HANDLERS = ("tests.integration.guarantees.retried_handlers",)
 WITHIN_S = 40.0

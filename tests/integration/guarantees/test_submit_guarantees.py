@@ -16,7 +16,7 @@ from quorate.cluster.values.formats.envelope import GUARANTEE
 from tests.integration.dispatch.logged_tasks import logged_tasks
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers",)
 WITHIN_S = 60.0

@@ -19,7 +19,7 @@ from tests.integration.dispatch.spread_submits import submit_spread
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.failed_tasks.doubted_handlers",)
 WITHIN_S = 60.0

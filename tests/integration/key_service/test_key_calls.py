@@ -32,8 +32,6 @@ from quorate.consensus import (
 )
 from quorate.consensus.key_reads import STATUS_BYTES_MAX
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture
 def address() -> str:

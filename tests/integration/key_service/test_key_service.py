@@ -25,7 +25,7 @@ from quorate.consensus import KeyService, OutcomeUnknown, Refused
 from quorate.consensus.replica.group_commit import CALLS_MAX
 from tests.chaos.key_service.line_process import ENVIRONMENT, ROOT, LineProcess
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 Range = tuple[int, int]
 
 

@@ -28,7 +28,7 @@ from quorate.consensus.transport.links import IDLE_S, Connected, Disconnected, R
 from quorate.consensus.transport.stream import OUT_BYTES_MAX
 from tests.integration.key_service.raw_peer import CLUSTER, WITHIN_S, Clock, Loop, RawPeer, ordered_addresses
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def linked_pair(loop: Loop, clock: Callable[[], float] = time.monotonic) -> tuple[str, str]:

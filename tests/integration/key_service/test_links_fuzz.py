@@ -29,7 +29,6 @@ from quorate.consensus.transport.tls_files import TlsFiles
 from tests.integration.key_service.raw_peer import CLUSTER, Clock, Loop, RawPeer, ordered_addresses
 from tests.waiting import restart_timeout
 
-pytestmark = pytest.mark.integration
 STRANGERS = 250
 
 

@@ -20,7 +20,7 @@ from quorate.consensus.transport.tls_files import TlsFiles
 from quorate.consensus.transport.tls_identity import CHECK_EVERY_S
 from tests.integration.key_service.raw_peer import CLUSTER, WITHIN_S, Clock, Loop, RawPeer, ordered_addresses
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

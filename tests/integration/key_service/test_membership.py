@@ -15,7 +15,7 @@ from quorate.cluster.node.members.vote_keeper import VoteKeeper
 from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Refused, StoredLedger
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 WITHIN_S = 30.0
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 GROUP = """
 import sys, threading, time

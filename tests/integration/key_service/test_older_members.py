@@ -17,7 +17,7 @@ from tests.chaos.upgrades.versioned_node import unpack_release
 from tests.integration.key_service.test_membership import WITHIN_S
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 SNAPSHOT_EVERY_S = 0.2
 OLD_MEMBER = f"""

@@ -10,8 +10,6 @@ from quorate.consensus import ConsensusError, KeyService
 from quorate.consensus.replica.raft_thread import STEP_S
 from tests.timing import assert_fast_once, timed
 
-pytestmark = pytest.mark.integration
-
 
 def test_a_journal_write_failure_stops_the_service_and_calls_on_failure(tmp_path: Path) -> None:
     told = threading.Event()

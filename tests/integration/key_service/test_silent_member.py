@@ -14,8 +14,6 @@ from quorate.consensus.transport.dialer import CONNECT_TIMEOUT_S
 from quorate.consensus.transport.links import Connected, SocketLinks
 from tests.integration.key_service.raw_peer import CLUSTER, Loop, ordered_addresses
 
-pytestmark = pytest.mark.integration
-
 
 @contextmanager
 def silent(host: str, port: int) -> Iterator[socket.socket]:

@@ -10,8 +10,6 @@ import pytest
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus import DataDirectoryError, InvalidArgument, KeyService, StoredLedger
 
-pytestmark = pytest.mark.integration
-
 
 class Group:
     def __init__(self, folder: Path) -> None:

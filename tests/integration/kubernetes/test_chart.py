@@ -14,8 +14,6 @@ from quorate.cluster.node.results.result_index import slack_s
 from quorate.cluster.values.log.topics import all_groups, all_topics, owner_topic, partitions_of
 from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_MAX
 
-pytestmark = pytest.mark.integration
-
 EXAMPLE, EVERYTHING = FOLDER / "values.yaml", Path(__file__).with_name("everything.yaml")
 
 

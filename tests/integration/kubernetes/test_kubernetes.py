@@ -10,7 +10,7 @@ from tests.integration.kubernetes.control_plane import ROOT
 from tests.integration.kubernetes.schemas import custom_resource_definitions
 from tests.integration.machines.machines import ISOLATED
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 PROGRAMS = "helm kubectl etcd kube-apiserver kube-controller-manager kube-scheduler bwrap curl ip openssl unshare"
 

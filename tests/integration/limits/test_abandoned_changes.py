@@ -10,7 +10,7 @@ from quorate.cluster.rpc.quorate_pb2_grpc import QuorateStub
 from quorate.cluster.values.errors import Refused
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 WITHIN_S = 60.0
 
 

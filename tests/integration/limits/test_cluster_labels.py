@@ -15,7 +15,7 @@ from tests.integration.dispatch.logged_tasks import logged_tasks
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 LONG_S = 0.3  # more than twice the cut-off
 WITHIN_S = 20.0

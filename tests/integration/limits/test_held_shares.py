@@ -7,14 +7,10 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
-import pytest
-
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.limits.fair_shares import ShareRequest
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.consensus import KeyService
-
-pytestmark = pytest.mark.integration
 
 WITHIN_S = 30.0
 

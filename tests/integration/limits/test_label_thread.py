@@ -16,7 +16,7 @@ from quorate.consensus import KeyService
 from quorate.executor import Executor, Label, Lane, Outcome, Status, Task, encode_arguments
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 WITHIN_S = 15.0
 
 

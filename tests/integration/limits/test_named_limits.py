@@ -21,7 +21,7 @@ from tests.integration.limits.test_steering import await_limit, clear_limits, co
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 
 HANDLERS = ("tests.integration.limits.named_handlers",)
 WITHIN_S = 60.0

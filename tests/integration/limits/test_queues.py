@@ -32,7 +32,7 @@ from tests.integration.limits.test_steering import await_limit
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 PROJECT = Path(__file__).parents[3]
 HANDLERS = ("tests.integration.limits.queue_handlers", "examples.queues")

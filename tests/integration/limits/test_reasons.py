@@ -14,7 +14,7 @@ from tests.integration.limits.test_named_limits import WITHIN_S, apis, command
 from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240)]
+pytestmark = pytest.mark.timeout(240)
 
 HANDLERS = ("tests.integration.limits.reason_handlers",)
 

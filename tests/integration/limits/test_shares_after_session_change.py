@@ -11,8 +11,6 @@ from quorate.cluster.node.limits.fair_shares import ShareRequest
 from quorate.cluster.node.limits.held_shares import NO_SHARE, HeldShares
 from quorate.consensus import KeyService, Share
 
-pytestmark = pytest.mark.integration
-
 OLD, NEW = "total:old", "total:new"
 
 

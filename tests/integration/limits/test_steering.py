@@ -24,7 +24,7 @@ from tests.integration.dispatch.spread_submits import submit_spread
 from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = ("tests.integration.limits.steered_handlers",)
 TASKS = 300

@@ -13,7 +13,7 @@ from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit, codes
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.limits.steered_handlers",)
 TENANTS = 5

@@ -10,7 +10,7 @@ import pytest
 from quorate.cluster.local.class_archive import archive_options, creating_archive
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_an_archive_written_by_one_jvm_is_used_by_the_next(kafka_parts: None, tmp_path: Path) -> None:

@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 
-@pytest.mark.integration
 @pytest.mark.slow
 @pytest.mark.timeout(280)
 def test_the_demo_kills_the_leader_and_loses_nothing(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def _accepts(bootstrap: str) -> bool:

@@ -6,10 +6,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
-pytestmark = pytest.mark.integration
-
 ROOT = Path(__file__).parents[3]
 CONF = f"""
 import runpy

@@ -20,7 +20,7 @@ from quorate.executor.engine.source_versions import RUNS
 from tests.integration.standalone_executor.executor_harness import await_that
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 90.0
 COMMAND = (sys.executable, "-m", "quorate.cluster.cli.main")

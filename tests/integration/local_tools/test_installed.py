@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(400), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(400), pytest.mark.slow]
 
 PROJECT = Path(__file__).parents[3]
 HANDLERS = "from quorate import handler\n\n@handler\ndef add(a: int, b: int) -> int:\n    return a + b\n"

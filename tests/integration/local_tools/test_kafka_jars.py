@@ -11,8 +11,6 @@ import pytest
 from quorate.cluster.local.kafka_jars import BrokerError, _download, kafka_jars
 from tests.integration.standalone_executor.executor_harness import await_that
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture
 def busy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:

@@ -19,7 +19,7 @@ from quorate.cluster.local.cluster_file import read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 HANDLERS = """
 from quorate.executor import handler

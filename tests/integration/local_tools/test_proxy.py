@@ -18,8 +18,6 @@ from quorate.consensus.transport.frames import FrameWriter
 from quorate.consensus.transport.handshake import Hello, Identity, encode_handshake
 from tests.timing import assert_fast_once, timed
 
-pytestmark = pytest.mark.integration
-
 LONG_S = 10.0
 A_MOMENT_S = 0.15  # used only to check that nothing arrives
 

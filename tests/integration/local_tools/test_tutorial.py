@@ -17,7 +17,7 @@ from quorate.cluster.values.configuration.api_roles import read_callers
 from quorate.consensus.transport.certificates import tls_contexts
 from quorate.consensus.transport.tls_files import TlsFiles
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 
 TUTORIAL = Path(__file__).parents[3] / "docs" / "tutorial.md"
 NEXT_COMMAND = "=== next command ==="

@@ -21,8 +21,6 @@ from tests.chaos.key_service.witness import (
     read_log,
 )
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture
 def witness(tmp_path: Path) -> Iterator[WitnessProcess]:

@@ -9,7 +9,7 @@ import pytest
 
 from tests.integration.machines.machines import ISOLATED
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 ROOT = Path(__file__).parents[3]
 

@@ -24,7 +24,7 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.consensus import make_authority, make_node_certificate
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(250)]
+pytestmark = pytest.mark.timeout(250)
 
 LONG_S = 30.0
 WITHIN_S = 90.0

@@ -18,7 +18,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.errors import Refused
 from tests.waiting import until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 TEXT = """
 from quorate.executor import handler

@@ -20,7 +20,7 @@ from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned
 from tests.waiting import leader_of, until, until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.limits.steered_handlers",)
 TASKS = 200

@@ -14,7 +14,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch.spread_submits import submit_spread
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 90.0
 PARTITIONS_MAX, CONNECTIONS_MAX, THREADS_MAX = 60, 12, 50

@@ -15,7 +15,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.monitoring.health import health
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 WITHIN_S = 60.0
 

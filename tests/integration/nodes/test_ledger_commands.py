@@ -15,7 +15,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
 from tests.integration.topics.test_topics_owner import HANDLERS, WITHIN_S, quorate, until_there
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 QUORATE = Path(sys.executable).with_name("quorate")
 

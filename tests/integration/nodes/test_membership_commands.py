@@ -21,7 +21,7 @@ from quorate.cluster.node.monitoring.health import health
 from quorate.consensus import ConsensusError, KeyService, TlsFiles
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 WITHIN_S = 60.0
 
 

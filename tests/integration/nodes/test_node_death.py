@@ -14,8 +14,6 @@ from quorate.cluster.values.errors import Refused
 from tests.timing import assert_fast_once
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
-
 BEFORE_ANY_CLOCK_S = 5.0  # the ledger closes a silent session after 11 s
 
 

@@ -14,7 +14,7 @@ from quorate.cluster.cli.deployment.node import EXIT_DELAY_S
 from quorate.cluster.watched_thread import report_thread_crashes
 from tests.integration.nodes.test_node_start import words
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 STUCK = """
 import time

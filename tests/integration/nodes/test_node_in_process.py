@@ -21,7 +21,7 @@ from quorate.executor import encode_arguments
 from quorate.executor.errors import HandlerLoadError
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 WITHIN_S = 60.0
 

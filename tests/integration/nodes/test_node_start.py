@@ -15,7 +15,7 @@ from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
 from tests.serving import serving
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 # As installed: `python -m` would put the working directory on the path by itself.
 QUORATE = Path(sys.executable).with_name("quorate")

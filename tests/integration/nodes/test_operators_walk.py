@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 # operators_walk.py fails by itself when a step takes too long.
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 HOST, APPLICATION = "10.77.0.1", "10.77.0.2"  # visible only inside the namespaces
 WALK = Path(__file__).with_name("operators_walk.py")

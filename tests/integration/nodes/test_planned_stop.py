@@ -15,7 +15,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 LONG_S = 100
 WITHIN_S = 60.0

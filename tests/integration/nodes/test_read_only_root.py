@@ -12,8 +12,6 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
 
-pytestmark = pytest.mark.integration
-
 NAMESPACE = ["unshare", "--mount", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 # These are the directories that `tempfile` tries.
 READ_ONLY = """

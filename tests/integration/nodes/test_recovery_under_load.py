@@ -20,7 +20,7 @@ from tests.integration.nodes.running_application import RunningApplication
 from tests.integration.topics.test_topics_owner import quorate
 from tests.waiting import WITHIN_S, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 
 class Site:

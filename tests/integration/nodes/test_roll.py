@@ -12,7 +12,7 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalCluster
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 WITHIN_S = 60.0
 

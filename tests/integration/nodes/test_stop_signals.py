@@ -10,7 +10,7 @@ import pytest
 from quorate.cluster.outbox.outbox_table import TABLE, OutboxTable
 from tests.integration.nodes.test_node_start import words
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 # Runs a command. While a function of the file `sys.argv[1]` is in a call to `wait`, SIGTERM arrives before every line.
 SIGNAL_AT_EVERY_LINE = """

@@ -13,7 +13,7 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.consensus import KeyService
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 LEASE_S = 600.0  # so that the session of a stopped node stays open
 

@@ -26,8 +26,6 @@ from tests.integration.outbox.outbox_handlers import ship, tick
 from tests.integration.outbox.store import Store
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture
 def nobody() -> Iterator[Client]:

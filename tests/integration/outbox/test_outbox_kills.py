@@ -12,7 +12,7 @@ from quorate.outbox import Outbox
 from tests.chaos.key_service.line_process import LineProcess
 from tests.integration.outbox.store import Store
 
-pytestmark = [pytest.mark.integration, pytest.mark.chaos, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 Start = Callable[..., LineProcess]
 

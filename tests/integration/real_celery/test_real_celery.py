@@ -24,7 +24,7 @@ from quorate.cluster.local.free_ports import free_ports
 from tests.integration.real_celery.store_cluster import API_TOKEN, APP, running, secured
 from tests.waiting import WITHIN_S, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 WORKERS = ["celery@node1", "celery@node2", "celery@node3"]
 
 

@@ -18,7 +18,7 @@ from quorate.testing import MemoryClient
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 WITHIN_S = 60.0
 MODULES = ("examples.jobs.nested_parts", "examples.jobs.fail_fast", "examples.jobs.large_data")

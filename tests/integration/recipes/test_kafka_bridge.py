@@ -25,7 +25,7 @@ from tests.integration.recipes.witness_handlers import HELD, Run, checksum, runs
 from tests.shared_broker import new_prefix
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 WITHIN_S = 90.0
 BRIDGE = Path(__file__).parents[3] / "examples" / "kafka_bridge.py"

@@ -23,7 +23,7 @@ from quorate.cluster.values.task import TaskState
 from tests.integration.standalone_executor.executor_harness import await_that
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 ROOT = Path(__file__).parents[3]
 TOKEN = "a token that only this test knows"

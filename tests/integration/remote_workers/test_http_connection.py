@@ -11,7 +11,7 @@ import uvloop
 
 from quorate.executor.handlers.http_connection import Connections, HttpResponse, NoHttpResponse
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(20)]
+pytestmark = pytest.mark.timeout(20)
 
 REQUEST = b"POST / HTTP/1.1\r\nHost: there\r\nContent-Length: 0\r\n\r\n"
 BODY_BYTES_MAX = 1000

@@ -16,7 +16,7 @@ from quorate.executor import HandlerLoadError, Outcome, Status, decide, decode_v
 from quorate.executor.handlers.http_service import load_services
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 
 class Service(ThreadingHTTPServer):

@@ -11,8 +11,6 @@ import pytest
 from quorate.executor import decode_value
 from quorate.executor.running.languages.java import API_JAR
 
-pytestmark = pytest.mark.integration
-
 PROGRAM = """
 import java.math.BigInteger;
 import java.util.Map;

@@ -17,7 +17,7 @@ from quorate.executor import Status, of_jars
 from quorate.executor.running.languages.java import API_JAR
 from tests.contracts.runners.harness import RunnerHarness
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[3]
 BUILD_S = 200.0  # the first time Maven fetches its plugins and Lucene

@@ -16,7 +16,7 @@ from quorate.executor.rpc.spreading import NodeLoad
 from tests.integration.remote_workers.raw_worker import RawWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 HANDLERS = "tests.contracts.runners.sync_handlers"
 ACCESS = Access(token="0123456789abcdef0123456789abcdef")

@@ -19,7 +19,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from tests.integration.standalone_executor.executor_harness import await_that, is_alive
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 ROOT = Path(__file__).parents[3]
 WITHIN_S = 60.0

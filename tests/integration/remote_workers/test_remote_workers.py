@@ -15,7 +15,7 @@ from quorate.executor.rpc import workers_pb2 as pb
 from tests.integration.remote_workers.raw_worker import RawWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
 RETURN_S = 1.0
 TOKEN = "0123456789abcdef0123456789abcdef"

@@ -17,7 +17,7 @@ from quorate.executor import ExecutorError, Status
 from quorate.executor.rpc import Access, RemoteWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 HANDLERS = "tests.contracts.runners.sync_handlers"
 NODE = "127.0.0.1:7400"

@@ -21,7 +21,7 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.executor import Status
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 HANDLERS = """
 import pathlib, threading

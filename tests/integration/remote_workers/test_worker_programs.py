@@ -18,7 +18,7 @@ from tests.contracts.runners.remote import BUILD_S, Command, go_worker, java_wor
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
 # The first build downloads many dependencies.
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(400)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 ROOT = Path(__file__).parents[3]
 LEAVES_S = 20.0

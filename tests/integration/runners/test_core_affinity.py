@@ -16,11 +16,7 @@ from quorate.executor.running.runners.fork_server_client import ForkServerClient
 
 CORES = os.sched_getaffinity(0)
 
-pytestmark = [
-    pytest.mark.integration,
-    pytest.mark.timeout(100),
-    pytest.mark.skipif(len(CORES) < 2, reason="this machine has one core"),
-]
+pytestmark = [pytest.mark.timeout(100), pytest.mark.skipif(len(CORES) < 2, reason="this machine has one core")]
 
 WITHIN_S = 45.0
 

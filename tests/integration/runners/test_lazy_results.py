@@ -12,8 +12,6 @@ from quorate.executor import Outcome, Status, Task, decode_value, encode_argumen
 from quorate.executor.running.worker_process.call_here import run_here
 from tests.integration.runners import lazy_handlers
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture(scope="module", params=["worker", "in process"])
 def run(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Outcome]]:

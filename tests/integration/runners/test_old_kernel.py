@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(150), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(150), pytest.mark.slow]
 
 FAILURES = "tests/integration/standalone_executor/test_executor_failures.py"
 SUCH = "crash_costs or kill_from_outside or copy_that or fork_server_may_die or program_is_killed"

@@ -11,8 +11,6 @@ import pytest
 
 from quorate.cluster.local.processes import await_exits
 
-pytestmark = pytest.mark.integration
-
 
 def test_await_ends_returns_the_processes_that_are_still_running() -> None:
     with subprocess.Popen(["sleep", "60"]) as stays, subprocess.Popen(["sleep", "0.1"]) as goes:

@@ -11,7 +11,7 @@ import pytest
 from quorate.executor import Form, decode_value
 from tests.integration.runners.runner_driver import Runner
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 HANDLERS = """
 import os, threading, time

@@ -15,7 +15,7 @@ from quorate.executor.running.ipc.frames import PROTOCOL
 from quorate.executor.values.encoding.payload import lost_value
 from tests.integration.runners.runner_driver import Runner, await_file, await_text
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

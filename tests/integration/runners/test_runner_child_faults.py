@@ -10,7 +10,7 @@ from quorate.executor import Form
 from quorate.executor.retries import MISFIT
 from tests.integration.runners.runner_driver import Runner
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 
 @pytest.mark.parametrize(

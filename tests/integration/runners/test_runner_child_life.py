@@ -13,8 +13,6 @@ from quorate.executor import Form, decode_value
 from quorate.executor.running.ipc.frames import encode_frame
 from tests.integration.runners.runner_driver import Runner
 
-pytestmark = pytest.mark.integration
-
 HOOKS = """
 import asyncio
 from quorate.executor import handler, on_worker_start, on_worker_stop

@@ -12,7 +12,7 @@ import pytest
 from quorate.executor import Form, decode_value
 from tests.integration.runners.runner_driver import Runner, await_file, await_text
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 MANY = [Form.THREADS, Form.LOOP]
 PREFIX = {Form.THREADS: "", Form.LOOP: "async_"}

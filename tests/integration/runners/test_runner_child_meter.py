@@ -24,7 +24,7 @@ from quorate.executor.running.worker_process.reporting.meter import (
 from tests.integration.runners.runner_driver import Runner, await_file
 from tests.timing import first_undisturbed
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 STALL_S = 0.02
 

@@ -10,8 +10,6 @@ import pytest
 from quorate.executor import Form
 from tests.integration.runners.runner_driver import Runner, await_file
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.mark.parametrize("form", Form)
 def test_output_of_concurrent_tasks_is_kept_separate(start_runner: Callable[..., Runner], form: Form) -> None:

@@ -19,7 +19,7 @@ from quorate.executor.running.worker_process.lease_watch import LEASE_CHECK_S, L
 from tests.integration.runners.runner_driver import Runner, await_file
 from tests.timing import assert_fast_once
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
 LEASE = 7
 SOON_S = LEASE_MARGIN_S + 0.7

@@ -12,8 +12,6 @@ import pytest
 from quorate.executor import Form
 from tests.integration.runners.runner_driver import Runner
 
-pytestmark = pytest.mark.integration
-
 PAYS = """
 from quorate.executor import handler
 

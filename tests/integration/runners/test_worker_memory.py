@@ -21,7 +21,7 @@ from tests.integration.runners import hungry_handlers
 from tests.integration.runners.hungry_handlers import devour, devour_in_subprocess, reserve, share_with_forks
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 LIMIT_MB = 200
 WITHIN_S = 50.0

@@ -18,7 +18,7 @@ from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 OTHERS = ["ok"] * (SIZE - 1)
 

@@ -26,8 +26,6 @@ from quorate.executor.engine import owner_thread
 from quorate.executor.values.encoding.payload import lost_value
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file
 
-pytestmark = pytest.mark.integration
-
 Make = Callable[..., ExecutorHarness]
 ADD_PAUSED = Limits(paused_handlers=frozenset({"add"}))
 

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.executor import Executor, Limits, Outcome, Status, Task, decode_value, encode_arguments
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
 WAIT_S = 30.0
 

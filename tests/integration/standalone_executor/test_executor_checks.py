@@ -22,7 +22,7 @@ from quorate.executor import (
 )
 from tests.integration.standalone_executor.executor_harness import WAIT_S, await_file
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 HANDLERS = '''
 import asyncio, ctypes, os, time

@@ -21,7 +21,7 @@ from tests.integration.standalone_executor.executor_harness import (
     kill,
 )
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 Make = Callable[..., ExecutorHarness]
 

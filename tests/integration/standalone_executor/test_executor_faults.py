@@ -18,7 +18,7 @@ from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 Make = Callable[..., ExecutorHarness]
 

@@ -18,7 +18,7 @@ import pytest
 from quorate.executor import Executor, Outcome, Status, Task, encode_arguments
 from tests.integration.standalone_executor.executor_harness import await_that, kill
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 KILLS = int(os.environ.get("KILLS", "200"))
 WAITING_TASKS = 40

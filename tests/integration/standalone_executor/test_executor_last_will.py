@@ -22,7 +22,7 @@ from tests.integration.standalone_executor.executor_harness import (
     kill,
 )
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60)]
+pytestmark = pytest.mark.timeout(60)
 
 # Records which processes in the file "pids" are still alive. Zombies count as dead.
 WILL = """

@@ -20,7 +20,7 @@ from tests.integration.standalone_executor.executor_harness import (
 )
 from tests.timing import assert_fast_once
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
 LEASE = 7
 SOON_S = LEASE_MARGIN_S + 0.7

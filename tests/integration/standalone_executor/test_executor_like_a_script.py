@@ -16,7 +16,7 @@ from tests.integration.standalone_executor.executor_harness import (
     kill,
 )
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
 HANDLERS = """
 import asyncio, glob, os, signal, subprocess, time

@@ -12,7 +12,7 @@ import pytest
 
 from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that, is_alive
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}

@@ -11,8 +11,6 @@ import pytest
 from quorate.executor import Guarantee, Source, SourceState, Status
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
-pytestmark = pytest.mark.integration
-
 WHERE = """
 import os, sys
 from quorate.executor import handler

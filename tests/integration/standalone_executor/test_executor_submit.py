@@ -30,7 +30,7 @@ from quorate.executor import (
 )
 from tests.integration.standalone_executor.executor_harness import WAIT_S, await_file
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).parents[3]
 

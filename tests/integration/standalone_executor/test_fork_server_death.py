@@ -24,8 +24,6 @@ from quorate.executor.scheduling.pools.instructions import Start
 from tests.integration.standalone_executor.executor_harness import is_alive
 from tests.waiting import WITHIN_S, until
 
-pytestmark = pytest.mark.integration
-
 # Without a handler, the worker would refuse the module and exit.
 MODULE = """
 from pathlib import Path

@@ -8,8 +8,6 @@ import pytest
 from quorate.executor.running.worker_process.side_thread import BEAT_EVERY_S
 from tests.integration.standalone_executor.executor_harness import await_file, await_that
 
-pytestmark = pytest.mark.integration
-
 MISSED_BEATS = 4
 BUSY_WAKEUPS = 20  # more than a dozing thread has before `await_that` gives up
 

@@ -16,8 +16,6 @@ from quorate.executor.running.worker_process.reporting.failure_reports import WA
 from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that
 from tests.waiting import until
 
-pytestmark = pytest.mark.integration
-
 SHOP = """
 import asyncio, os, signal, time
 from contextvars import ContextVar

@@ -11,7 +11,7 @@ from quorate.executor import HandlerError, Status, decode_value, handler
 from quorate.executor.handlers.source import of_modules
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that, kill
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 # Each loaded model holds one of `GPUS` file locks until its process exits. A copy too many leaves the file `overflow`.
 SOURCE = """

@@ -21,8 +21,6 @@ from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory
 from quorate.executor.handlers.source import PATH
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 
-pytestmark = pytest.mark.integration
-
 TEXT = "from quorate.executor import handler\n@handler\ndef {name}(): return {value}\n"
 
 

@@ -14,8 +14,6 @@ from quorate.executor import HandlerLoadError, Source, Status, Task, decode_valu
 from tests.integration.standalone_executor.executor_harness import is_alive
 from tests.waiting import WITHIN_S, until
 
-pytestmark = pytest.mark.integration
-
 MODULE = """
 import atexit, logging, os, pathlib
 from quorate import handler

@@ -15,7 +15,7 @@ from tests.integration.standalone_executor.executor_harness import (
     kill,
 )
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 
 HANDLERS = ["tests.integration.standalone_executor.program_handlers"]

@@ -10,8 +10,6 @@ from quorate.executor.rpc import RemoteWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
 from tests.integration.standalone_executor.typed_handlers import Bill, Order, Patch, typed_bill, typed_json, typed_ship
 
-pytestmark = pytest.mark.integration
-
 HANDLERS = "tests.integration.standalone_executor.typed_handlers"
 
 

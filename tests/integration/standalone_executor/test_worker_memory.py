@@ -9,7 +9,7 @@ import pytest
 
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120)]
+pytestmark = pytest.mark.timeout(120)
 
 HANDLERS = """
 import os, time, quorate

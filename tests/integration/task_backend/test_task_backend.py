@@ -13,7 +13,7 @@ import pytest
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.shared_broker import new_prefix
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300)]
+pytestmark = pytest.mark.timeout(300)
 
 ROOT = Path(__file__).parents[3]
 

@@ -21,7 +21,7 @@ from quorate.cluster.values.log.log_events import LogEvent, Progress, Scanned
 from quorate.cluster.values.log.ownership import Grant
 from tests.mock_kafka import FETCH, OFFSET_COMMIT, PRODUCE, MockKafka
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(60), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
 NOT_LEADER, COORDINATOR_LOADS, TOPIC_FORBIDDEN, OUT_OF_ORDER = 6, 14, 29, 45
 GROUP_FORBIDDEN = 30

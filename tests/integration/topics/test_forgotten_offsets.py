@@ -14,7 +14,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import tasks_topic
 from tests.waiting import until_finished
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(480)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(480)]
 
 DONE = 20_000
 FORGOTTEN = {"offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "2000"}

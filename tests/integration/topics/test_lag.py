@@ -24,7 +24,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import Span
 from quorate.cluster.values.log.topics import PARTITIONS, delay_topics, tasks_topic
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def fill(kafka: str, topic: str, records: int) -> None:

@@ -17,8 +17,6 @@ from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP, skip_keys_be
 from quorate.cluster.node.recovery.topics_owner import IDENTITY, IDENTITY_BITS, TopicOwnership
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 
-pytestmark = pytest.mark.integration
-
 
 @pytest.fixture
 def parts(kafka: str, topic_prefix: str, tmp_path: Path):

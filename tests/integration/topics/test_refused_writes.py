@@ -24,7 +24,7 @@ from tests.integration.topics.test_topics import settings_of
 from tests.integration.topics.test_topics_owner import quorate
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 WITHIN_S = 60.0
 

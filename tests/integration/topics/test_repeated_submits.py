@@ -19,7 +19,7 @@ from quorate.cluster.values.log.topics import delay_topics, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 60.0
 

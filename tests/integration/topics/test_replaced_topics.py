@@ -46,7 +46,7 @@ from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.topics.test_topics import settings_of
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(300), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.guarantees.result_handlers", "tests.integration.guarantees.retried_handlers")
 WITHIN_S = 60.0

@@ -16,7 +16,7 @@ from quorate.cluster.values.log.topics import tasks_topic
 from tests.deleted_records import delete_below
 from tests.waiting import WITHIN_S
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(180)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 
 COUNT = FIRST_CHUNK_RECORDS + 10  # in each of the partitions 0 and 1; the others are empty
 PLACES = [(number, offset) for number in (0, 1) for offset in range(COUNT)]

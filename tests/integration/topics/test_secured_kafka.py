@@ -62,7 +62,7 @@ from tests.secured_kafka import (
 from tests.timing import assert_fast_once, timed
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(120), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
 WITHIN_S = 20.0
 TOLD_WITHIN_S = 5.0

@@ -13,7 +13,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 TOPIC = "silent.tasks"
 LIBRARY_TIMEOUT_S = 60.0  # librdkafka's default, before which it would not notice the silence

@@ -16,7 +16,7 @@ from quorate.cluster.node.delays.tier_consumer import TierConsumer
 from quorate.cluster.values.log.topics import delay_topics
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(240), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 PREFIX = "slow"
 TOPIC = f"{PREFIX}.dead"
 WITHIN_S = 40.0

@@ -17,7 +17,7 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import PARTITIONS
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 WITHIN_S = 20.0
 TOO_LARGE = bytes(2_000_000)

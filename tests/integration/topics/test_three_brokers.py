@@ -17,7 +17,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import all_topics
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 TASKS = 3_000
 WITHIN_S = 120.0

@@ -21,7 +21,7 @@ from quorate.cluster.values.log.topics import tasks_topic
 from tests.integration.dispatch.scanned_log import ScannedLog, commit, store
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 FETCH, REMOTE_READ_MS = 1, 50
 

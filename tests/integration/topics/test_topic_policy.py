@@ -33,7 +33,7 @@ from tests.integration.nodes.test_node_start import node
 from tests.integration.topics.test_topics import settings_of
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 WITHIN_S = 60.0
 POLICY = {"create.topic.policy.class.name": "TopicPolicy", "alter.config.policy.class.name": "TopicPolicy"}

@@ -20,7 +20,7 @@ from tests.integration.guarantees.test_results import Reader
 from tests.integration.topics.test_topics import settings_of
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 WITHIN_S = 60.0
 
 

@@ -30,7 +30,7 @@ from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic, tasks_topic
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(90), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
 
 def settings_of(kafka: str, topic: str) -> dict[str, str]:

@@ -31,7 +31,7 @@ from quorate.cluster.values.views import DeadFilter
 from tests.deleted_records import delete_below
 from tests.waiting import restart_timeout, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 HANDLERS = ("tests.integration.failed_tasks.settled_handlers", "tests.integration.guarantees.guarded_handlers")
 WITHIN_S = 60.0

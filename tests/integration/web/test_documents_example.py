@@ -16,7 +16,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import MemoryClient
 from tests.waiting import leader_of, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 
 CATS = "Cats sleep for most of the day, and hunt mice at night."
 TAXES = "The annual tax return is due at the end of April."

@@ -43,7 +43,7 @@ from tests.integration.web.web_node import (
 from tests.openapi_check import assert_documented
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = "tests.integration.web.http_api_handlers"
 ADD = {"handler": "add", "args": [2, 3]}

@@ -12,7 +12,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.local_cluster import LocalCluster
 from tests.waiting import until
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(300)]  # the metric lasts for 30 seconds
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the metric lasts for 30 seconds
 
 WITHIN_S = 120.0
 

@@ -24,7 +24,7 @@ from quorate.cluster.testing.memory_cluster import MemoryCluster
 from quorate.testing import AsyncMemoryClient
 from tests.integration.clients.memory_server import served
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 WITHIN_S = 30.0
 ROOT = Path(__file__).parents[3]

@@ -21,7 +21,7 @@ from tests.integration.limits.test_steering import await_limit
 from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page
 from tests.waiting import each_in_time, until
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180), pytest.mark.slow]
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 PICTURES = os.environ.get("QUORATE_PICTURES")  # a folder, for `make pictures`
 ALL_RULES = {"runOnly": ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "best-practice"]}

@@ -18,7 +18,7 @@ from quorate.consensus.transport.authority import make_authority, make_node_cert
 from tests.integration.web.page_browser import HANDLERS, SIGHT_MS, chromium, confirm, guarded_page
 from tests.integration.web.web_node import DOCS, TOKENS, WebNode, documented_location, nginx, trusting, web_node
 
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(180)]
+pytestmark = pytest.mark.timeout(180)
 
 
 @pytest.fixture(scope="module")

@@ -14,7 +14,6 @@ import random
 from collections import Counter
 from dataclasses import dataclass, field
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -22,8 +21,6 @@ from quorate.consensus import operations
 from quorate.consensus.ledger.claim import ClaimKind
 from quorate.consensus.operations import ExecuteAnswer, Operation
 from tests.ledger_driver import Driver, Refusal
-
-pytestmark = pytest.mark.unit
 
 KEYS = range(1, 6)
 STEPS = 150

@@ -22,8 +22,6 @@ from quorate.consensus.storage.records import LogEntry
 from quorate.consensus.storage.snapshots import SnapshotHead
 from tests.simulation.machines.disk import SimDisk, SimulatedCrash
 
-pytestmark = pytest.mark.unit
-
 SEGMENT_BYTES_MAX = 600
 Log = list[LogEntry]
 

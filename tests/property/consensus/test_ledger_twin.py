@@ -23,8 +23,6 @@ from quorate.consensus.ledger.packed.sharded_bitmap import SHARD_KEYS
 from quorate.consensus.operations import BindAnswer, CancelAnswer, ClaimAnswer, ExecuteAnswer, UnbindAnswer
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 KEYS = [1, 2, 3, 4, 5, SHARD_KEYS - 1, SHARD_KEYS, SHARD_KEYS + 1, 3 * SHARD_KEYS, 7 * SHARD_KEYS]
 NODES = ["a", "b", "c"]
 

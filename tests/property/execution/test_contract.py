@@ -5,15 +5,12 @@ from __future__ import annotations
 import mmap
 from dataclasses import dataclass, field
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.runners.exit_statuses import KillReason, statuses_after_exit
 from quorate.executor.values.task import Status
-
-pytestmark = pytest.mark.unit
 
 
 @dataclass

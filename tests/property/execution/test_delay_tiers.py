@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from itertools import pairwise
 
-import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -12,8 +11,6 @@ from quorate.cluster.values.formats.delayed_record import Delayed, encode_delaye
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.delay_tiers import EARLY_MAX_S, NEAR_S, TIERS_S, due_ms, tier_exit_ms, tier_s
 from tests.delay.world import NEAR, Node, World, run_until_all_have_come, tier_topic
-
-pytestmark = pytest.mark.unit
 
 YEAR_MS = 366 * 86_400_000
 AFTER_MS = st.one_of(

@@ -20,7 +20,6 @@ from hypothesis import strategies as st
 from quorate.executor import Context, checks
 from quorate.executor.checks import AlreadyMarked, Answer, ask
 
-pytestmark = pytest.mark.unit
 STEPS = ("link", "rename", "unlink", "lstat", "stat", "fsync", "open")
 STEP_S = 10.0
 ACTORS = 5

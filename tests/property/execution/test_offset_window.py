@@ -6,8 +6,6 @@ from hypothesis import strategies as st
 
 from quorate.cluster.kafka.consuming.offset_window import OffsetWindow
 
-pytestmark = pytest.mark.unit
-
 
 def _cut(items: list[int], sizes: list[int]) -> list[list[int]]:
     """`items` in pieces of these sizes, over and over."""

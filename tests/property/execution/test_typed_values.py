@@ -17,15 +17,12 @@ from zoneinfo import ZoneInfo
 
 import msgpack
 import pydantic
-import pytest
 from hypothesis import HealthCheck, given, reject, settings
 from hypothesis import strategies as st
 
 from quorate import PayloadError, convert
 from quorate.executor import decode_value, encode_arguments, encode_value, testing
 from quorate.executor.values.encoding.time_zones import split_zones
-
-pytestmark = pytest.mark.unit
 
 EXAMPLES = settings(suppress_health_check=list(HealthCheck))
 SECRET = "s3cr3t"

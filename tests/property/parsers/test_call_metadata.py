@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,8 +11,6 @@ from quorate.cluster.celery.publishing.call_metadata import CallMetadata
 from quorate.cluster.django_tasks.records import TIME_MAX_MS, Call, Run, as_dict, from_dict
 from quorate.executor import PayloadError, decode_value, encode_value
 from tests.property.parsers.damage import spliced, wrong_fields
-
-pytestmark = pytest.mark.unit
 
 TEXT = st.text(max_size=9)
 CELERY = CallMetadata(root_id="r", eta="2027-01-31T09:00+01:00", headers={"a": [1]}, priority=3, salt=7)

@@ -23,8 +23,6 @@ from quorate.cluster.celery.publishing.serialization import (
 from quorate.executor import decode_arguments, decode_value, encode_arguments, encode_value
 from tests.property.parsers.damage import wrong_fields
 
-pytestmark = pytest.mark.unit
-
 TEXT = st.text(max_size=5)
 SCALARS = st.none() | st.booleans() | TEXT | st.integers(-(2**70), 2**70) | st.datetimes() | st.times()
 VALUES = st.recursive(

@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 
 import msgpack
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -27,8 +26,6 @@ from quorate.consensus.transport.handshake import (
 )
 from tests.property.parsers.damage import spliced, wrong_fields
 from tests.unit.consensus.storage.stored import new_disk
-
-pytestmark = pytest.mark.unit
 
 NAMES = st.text(min_size=1, max_size=9).map(lambda text: "".join(filter(str.isprintable, text)) or "n")
 SNAPSHOT = Snapshot(

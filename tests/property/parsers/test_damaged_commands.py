@@ -21,8 +21,6 @@ from quorate.consensus.ledger.commands import Entry, NewerEntry, Opcode, encode_
 from quorate.consensus.ledger.machine import HEAD, LedgerMachine
 from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
 
-pytestmark = pytest.mark.unit
-
 SESSION, NOW_MS = 1, 1000
 ADD = schedules.add(Schedule(name="s", handler="h", arguments=b"", every_ms=1000), "who", is_replacing=True)
 # Each command is valid after those before it.

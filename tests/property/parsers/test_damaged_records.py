@@ -29,8 +29,6 @@ from quorate.cluster.values.formats.owner_record import owner_of
 from quorate.executor.retries import MISFIT
 from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
 
-pytestmark = pytest.mark.unit
-
 ARGUMENTS = msgpack.packb([[1], {"to": "a"}])
 TASK = ["mail", "kind", ARGUMENTS, 0, 1_700_000_000_000]
 ENVELOPE = envelope.HEAD + msgpack.packb(TASK)

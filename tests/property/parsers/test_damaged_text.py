@@ -22,8 +22,6 @@ from quorate.cluster.values.timing import read_moment
 from quorate.executor.handlers.http_service import parse_retry_after
 from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields, wrong_text
 
-pytestmark = pytest.mark.unit
-
 TEXTS: dict[str, tuple[str, Callable[[str], object], tuple[type[Exception], ...]]] = {
     "duration": ("1h 2.5m", lambda text: parse_duration(text, "--delay"), (Refused,)),
     "time": ("2027-01-31T09:00+01:00", read_moment, (Refused,)),

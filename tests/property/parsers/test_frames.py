@@ -9,8 +9,6 @@ from hypothesis import strategies as st
 from quorate.executor.errors import FrameError
 from quorate.executor.running.ipc.frames import FRAME_BYTES_MAX, FrameReader, encode_frame
 
-pytestmark = pytest.mark.unit
-
 values = st.one_of(
     st.none(), st.booleans(), st.integers(-(2**63), 2**64 - 1), st.binary(max_size=300), st.text(max_size=20)
 )

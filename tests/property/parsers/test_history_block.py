@@ -23,8 +23,6 @@ from quorate.cluster.values.formats.history_block import (
 )
 from tests.chaos.upgrades.versioned_node import unpack_release
 
-pytestmark = pytest.mark.unit
-
 NUMBERS = st.integers(0, 2**39)
 WORDS = st.text(max_size=9)
 RUNS = st.lists(

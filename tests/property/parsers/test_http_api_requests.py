@@ -20,8 +20,6 @@ from quorate.cluster.web.api.requests import WAIT_MAX_S, parse_wait_s, submitted
 from quorate.executor import decode_arguments
 from tests.openapi_check import validator
 
-pytestmark = pytest.mark.unit
-
 SEED = 38
 DOCUMENT = openapi_document()
 SCHEMA = validator(DOCUMENT, DOCUMENT["paths"]["/tasks"]["post"]["requestBody"])

@@ -8,7 +8,6 @@ from contextlib import suppress
 from functools import partial
 from itertools import product
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -24,8 +23,6 @@ from quorate.executor.handlers import guarantee
 from quorate.executor.handlers.declaration import parse_lane
 from quorate.executor.values.task import Lane
 from tests.property.parsers.damage import spliced, wrong_text
-
-pytestmark = pytest.mark.unit
 
 
 def parse_kill(text: str) -> bool:

@@ -16,8 +16,6 @@ from hypothesis import strategies as st
 
 from quorate.executor.running.system.control_groups import ControlGroups
 
-pytestmark = pytest.mark.unit
-
 NAMES = (st.binary(max_size=6) | st.text(" \t\n\r\\-a\x1c\xa0\u2028", max_size=6).map(str.encode)).map(
     lambda name: name.replace(b"\0", b"").replace(b"/", b"")
 )

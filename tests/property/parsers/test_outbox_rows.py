@@ -5,15 +5,12 @@ from __future__ import annotations
 import json
 from dataclasses import replace
 
-import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
 from quorate.cluster.outbox.outbox_table import FORMAT, OutboxRow, order_key_of, row_values, task_of
 from quorate.cluster.values.task import NewTask
 from tests.property.parsers.damage import spliced, wrong_fields
-
-pytestmark = pytest.mark.unit
 
 NOW_MS = 1_700_000_000_000.0
 TASK = NewTask(handler="mail", arguments=b"")

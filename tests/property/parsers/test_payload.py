@@ -5,13 +5,10 @@ from __future__ import annotations
 import contextlib
 from datetime import timedelta, timezone
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.executor import PayloadError, decode_arguments, decode_value, encode_arguments, encode_value
-
-pytestmark = pytest.mark.unit
 
 ZONES = st.integers(-23 * 60, 23 * 60).map(lambda minutes: timezone(timedelta(minutes=minutes)))
 LEAVES = (

@@ -7,7 +7,6 @@ from dataclasses import astuple
 from typing import Any
 
 import msgpack
-import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -20,8 +19,6 @@ from quorate.executor.running.ipc.frames import PROTOCOL
 from quorate.executor.running.runners.messages import WorkerReady, parse_message
 from quorate.executor.values.task import Answer, CheckResult, Lane, Outcome, Sample, Status
 from tests.property.parsers.damage import spliced, wrong_fields
-
-pytestmark = pytest.mark.unit
 
 
 def reports(number: int, seconds: float, text: str) -> list[list[Any]]:

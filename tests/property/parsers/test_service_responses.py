@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import example, given
 
 from quorate.executor.handlers.http_service import _decode_body  # the public caller needs a server
 from tests.property.parsers.damage import spliced
-
-pytestmark = pytest.mark.unit
 
 
 def test_a_body_is_decoded_by_its_content_type() -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 
 import msgpack
-import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -15,8 +14,6 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import UnfinishedView
 from tests.property.parsers.damage import spliced, wrong_fields, wrong_text
-
-pytestmark = pytest.mark.unit
 
 NUMBERS = st.integers(0, 10**18 - 1)
 TEXT = st.text(max_size=9)

@@ -6,15 +6,12 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 import msgpack
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.consensus.ledger import bindings
 from quorate.consensus.ledger.commands import Opcode
 from quorate.consensus.ledger.packed import packed_map
-
-pytestmark = pytest.mark.unit
 
 EXECUTED = {1}
 STEP = st.tuples(st.booleans(), st.text("aé", max_size=6), st.integers(1, 2), st.integers(0, 9), st.integers(0, 9))

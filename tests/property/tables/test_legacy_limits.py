@@ -21,8 +21,6 @@ from tests.chaos.upgrades.versioned_node import unpack_release
 from tests.property.tables import released_limits
 from tests.property.tables.released_limits import replay
 
-pytestmark = pytest.mark.unit
-
 Replay = Callable[[str | None, list[Any]], dict[str, Any]]
 
 SUFFIXES = ["", " (all nodes)", " (a minute, all nodes)", " (each tenant)", " (each tenant) (all nodes)"]

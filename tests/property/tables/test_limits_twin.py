@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,8 +11,6 @@ from quorate.cluster.node.limits.limit_commands import Verb, command, parse_chan
 from quorate.cluster.node.limits.limits_table import LimitsTable
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.consensus import Context
-
-pytestmark = pytest.mark.unit
 
 SUBJECTS = ["handler:a", "handler:b", "lane:cpu-short", "lane:io-long"]
 VERBS = [Verb.SET, Verb.CLEAR, Verb.PAUSE, Verb.RESUME, Verb.PURGE]

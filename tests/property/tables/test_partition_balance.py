@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.cluster.node.partitions.balance import SPREAD, balanced
 from quorate.cluster.node.partitions.partitions_table import evict_command
 from tests.ownership_world import World
-
-pytestmark = pytest.mark.unit
 
 NAMES = "abcd"
 ACTIONS = ["decide"] * 4 + ["deliver"] * 4 + ["repeat", "stall", "restart", "evict", "drain", "withdraw", "lapse"]

@@ -20,8 +20,6 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 
-pytestmark = pytest.mark.unit
-
 SEEDS = 30
 STEPS = 1500
 START_MS = 1_000_000

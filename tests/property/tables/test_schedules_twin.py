@@ -6,7 +6,6 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -25,8 +24,6 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Context
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
-
-pytestmark = pytest.mark.unit
 
 NAMES = ("a", "b", "c")
 MAX = 2

@@ -9,8 +9,6 @@ import pytest
 
 from tests.simulation.machines.disk import PAGE_BYTES, SimDisk, SimulatedCrash
 
-pytestmark = pytest.mark.unit
-
 SEEDS = range(200)
 
 

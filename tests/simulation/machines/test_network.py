@@ -10,8 +10,6 @@ import pytest
 from tests.simulation.machines.clock import NodeClock, Timeline
 from tests.simulation.machines.network import DEAD_LINK_S, DUPLICATE_LATE_S, IN_FLIGHT_BYTES_MAX, Network, SimLinks
 
-pytestmark = pytest.mark.unit
-
 
 class Host:
     def __init__(self, timeline: Timeline) -> None:

@@ -9,11 +9,7 @@ import ast
 import re
 from collections.abc import Iterator
 
-import pytest
-
 from tests.unit.architecture.source_tree import FILES, ROOT
-
-pytestmark = pytest.mark.unit
 
 # The start of `file:name` for declarations that only a library or an application uses.
 USED_ELSEWHERE = (

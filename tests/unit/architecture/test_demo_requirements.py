@@ -4,13 +4,10 @@ import re
 import runpy
 from importlib.metadata import requires
 
-import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 from tests.unit.architecture.source_tree import ROOT
-
-pytestmark = pytest.mark.unit
 
 
 def dependencies_of(package, extra=""):

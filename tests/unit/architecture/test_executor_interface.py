@@ -4,13 +4,9 @@ from __future__ import annotations
 
 from pkgutil import resolve_name
 
-import pytest
-
 from quorate import executor
 from quorate.executor import internal_api, rpc
 from tests.unit.architecture.source_tree import FILES, INTERNAL_API, imported
-
-pytestmark = pytest.mark.unit
 
 DECLARED = {name: module for module, name in imported(INTERNAL_API) if module.startswith("quorate.")}
 INTERFACE = {

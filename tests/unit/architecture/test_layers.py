@@ -7,8 +7,6 @@ import pytest
 from tests.unit.architecture import layers_cluster, layers_consensus, layers_executor
 from tests.unit.architecture.source_tree import FILES, PACKAGE_INIT, cycles, imports_of, libraries, own_imports
 
-pytestmark = pytest.mark.unit
-
 TABLES = {"cluster": layers_cluster, "consensus": layers_consensus, "executor": layers_executor}
 IMPURE = {"asyncio", "logging", "os", "random", "secrets", "socket", "subprocess", "threading", "time"}
 MAY_IMPORT = {"consensus": {"consensus"}, "executor": {"executor"}, "cluster": {"cluster", "consensus", "executor"}}

@@ -8,8 +8,6 @@ import pytest
 
 from tests.unit.architecture.source_tree import FILES, ROOT, libraries
 
-pytestmark = pytest.mark.unit
-
 HOMES = {  # library -> the files, or folders, that may import it
     "pysyncobj": ("consensus/raft/library.py",),
     "confluent_kafka": ("cluster/kafka/", "cluster/node/delays/"),

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.unit
-
 PROJECT = Path(__file__).parents[3]
 TESTS = """
 import pytest

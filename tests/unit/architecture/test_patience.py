@@ -13,7 +13,7 @@ import pytest
 from tests import waiting
 from tests.waiting import until
 
-pytestmark = [pytest.mark.unit, pytest.mark.timeout(1000)]
+pytestmark = pytest.mark.timeout(1000)
 
 TESTS = """
 import pytest

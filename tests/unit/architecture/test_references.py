@@ -6,10 +6,6 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-
-pytestmark = pytest.mark.unit
-
 ROOT = Path(__file__).parents[3]
 FOLDERS = ("cluster", "consensus", "executor", "quorate", "bench", "docs", "examples", "tests")
 NAMED = re.compile(r"(?<![\w/.<{*-])((?:[\w-]+/)*[\w-]+\.(?:py|md|proto|toml))\b(?!\()")

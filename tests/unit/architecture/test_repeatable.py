@@ -12,8 +12,6 @@ import pytest
 
 from tests.explore import Properties, Simulation, explore, run_trial
 
-pytestmark = pytest.mark.unit
-
 ROOT = Path(__file__).parents[3]
 EXAMPLES = """
 import sys

@@ -1,10 +1,6 @@
 """The CPU time of a process whose threads come and go."""
 
-import pytest
-
 from bench.cost import ResourceUsage
-
-pytestmark = pytest.mark.unit
 
 
 def test_a_thread_that_has_ended_is_not_subtracted():

@@ -12,8 +12,6 @@ from bench.harness.measurement import report
 from bench.harness.task_events import Event, EventRecord, read_events, record_event
 from bench.workloads.flood import Flood, long_work, read_flood, throughput_kept
 
-pytestmark = pytest.mark.unit
-
 S = 1_000_000_000
 LANES_FIGURES = {"short_wait_p50_ms", "short_wait_p99_ms", "cold_short_wait_p99_ms", "long_throughput_kept"}
 LATENCY_FIGURES = {"start_p50_ms_200", "start_p99_ms_200", "start_p50_ms_1000", "start_p99_ms_1000"}

@@ -15,8 +15,6 @@ from bench.harness.measurement import figure, report
 from bench.peers.etcd import MISSING, put_requests
 from bench.workloads.failover_tasks import Failover, evaluate_failover
 
-pytestmark = pytest.mark.unit
-
 LEDGER_FIGURES = {  # that the bench has to answer
     "marks_per_s",
     "claims_per_s_64",

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from bench.noop import Round, figures_of
 from bench.peers.python_peers import PEERS
 from bench.workloads.drain import DrainResult
-
-pytestmark = pytest.mark.unit
 
 
 def a_round(own: float, ceiling: float, peers: dict[str, float | str]) -> Round:

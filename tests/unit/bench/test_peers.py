@@ -15,8 +15,6 @@ from bench.peers.counting import count_run, runs
 from bench.peers.environments import PeerMissing
 from bench.peers.python_peers import PEERS, ROOT, steady_rate
 
-pytestmark = pytest.mark.unit
-
 
 def test_an_open_loop_keeps_its_rate_when_an_answer_takes_longer_than_a_period(monkeypatch: pytest.MonkeyPatch) -> None:
     # Given calls that take ten periods, and threads enough

@@ -1,10 +1,6 @@
 """The comparison of two versions does not depend on changes in the machine's speed."""
 
-import pytest
-
 from bench.versus import compare
-
-pytestmark = pytest.mark.unit
 
 
 def test_turns_are_compared_in_pairs_after_a_warm_up():

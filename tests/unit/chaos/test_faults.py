@@ -23,8 +23,6 @@ from tests.chaos.key_service.faults import (
     rules_of,
 )
 
-pytestmark = pytest.mark.unit
-
 CUT = Rule(cut=True)
 SLOW = Rule(delay_s=0.1)
 

@@ -19,8 +19,6 @@ from tests.chaos.key_service.line_process import ENVIRONMENT
 from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.history import HistoryDamaged, RecordedCall, Recorder, read_history
 
-pytestmark = pytest.mark.unit
-
 KILLED_IN_A_CALL = """
 import os, signal, sys
 from pathlib import Path

@@ -15,8 +15,6 @@ from tests.chaos.linearizability.key_model import Act, KeyModel, Request, Sessio
 from tests.chaos.linearizability.search import UNANSWERED, Operation, check_linearizable
 from tests.unit.chaos.test_linearizability import explained_by_some_order
 
-pytestmark = pytest.mark.unit
-
 KEY = 7
 
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -19,8 +18,6 @@ from quorate.consensus.operations import Operation
 from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.history import RecordedCall
 from tests.chaos.linearizability.key_history import check_keys
-
-pytestmark = pytest.mark.unit
 
 STEP = 10  # between two applied commands
 KEYS = 3

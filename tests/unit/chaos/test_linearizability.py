@@ -12,8 +12,6 @@ from hypothesis import strategies as st
 
 from tests.chaos.linearizability.search import UNANSWERED, Model, Operation, Status, check_linearizable
 
-pytestmark = pytest.mark.unit
-
 
 class Register:
     """A number that starts as 0: ("read",), ("write", n), ("swap", expected, n) with the answer whether it did."""

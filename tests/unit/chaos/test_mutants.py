@@ -9,8 +9,6 @@ import pytest
 from tests.chaos.mutants import MUTANTS, copy_source
 from tests.chaos.proof import PAGE
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize("name", MUTANTS)
 def test_a_mutant_changes_the_source_to_other_code_that_compiles(name: str, tmp_path: Path) -> None:

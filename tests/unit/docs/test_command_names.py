@@ -12,8 +12,6 @@ from quorate import Client
 from quorate.client import ScheduleCalls
 from quorate.outbox import Outbox
 
-pytestmark = pytest.mark.unit
-
 CLASSES = {"Client": Client, "ScheduleCalls": ScheduleCalls, "Outbox": Outbox}
 GROUPS = {"": Client, "schedule": ScheduleCalls, "outbox": Outbox}  # whose commands have the names of these methods
 METHODS = {

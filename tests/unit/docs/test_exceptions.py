@@ -14,8 +14,6 @@ import quorate
 from docs.tooling.public_api import ROOT, is_exception, public_api
 from quorate import QuorateError, WaitTimeout
 
-pytestmark = pytest.mark.unit
-
 INTERRUPTS = {"AlreadyMarked", "ShutdownInterrupt", "TaskCancelled", "TimeLimitExceeded"}
 NEEDS_DJANGO = {"quorate.django_tasks"}
 

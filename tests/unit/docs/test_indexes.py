@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.unit
-
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 LINKED_PAGE = re.compile(r"\]\(([^)#:\s]+\.md)[#)]")
 

@@ -18,8 +18,6 @@ from docs.tooling.reference import FOLDER, pages
 from quorate import NodeSettings
 from quorate.cluster.values.task import TASK_OPTIONS
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture(scope="module")
 def generated() -> dict[str, str]:

@@ -11,8 +11,6 @@ from quorate.celery import crontab
 from quorate.cluster.celery.beat.beat_rows import Row, schedule_for
 from quorate.cluster.celery.beat.schedules import Entry
 
-pytestmark = pytest.mark.unit
-
 HOUR = timedelta(hours=1)
 CHANGED, START = datetime(2027, 1, 1, 6, tzinfo=UTC), datetime(2027, 1, 5, tzinfo=UTC)
 NINE_IN_TOKYO = crontab(minute=0, hour=9)  # midnight in UTC

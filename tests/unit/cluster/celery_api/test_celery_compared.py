@@ -14,8 +14,6 @@ import pytest
 from quorate.celery import crontab
 from quorate.testing import in_memory
 
-pytestmark = pytest.mark.unit
-
 SOURCE = """
 from DOOR import Celery, Task, group, shared_task, signature
 from DOOR.exceptions import Ignore, MaxRetriesExceededError, Reject, Retry

@@ -14,8 +14,6 @@ from quorate.cluster.cli.failures.task_text import decoded_arguments
 from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.executor import decode_arguments, encode_arguments
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("default", "options", "priorities"),

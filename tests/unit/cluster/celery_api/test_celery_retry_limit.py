@@ -6,8 +6,6 @@ import pytest
 from quorate.celery import Celery, SoftTimeLimitExceeded
 from quorate.cluster.celery.loading.task_options import handler_options
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(("max_retries", "attempts"), [(0, 1), (1, 2), (None, 4)])
 def test_retry_kwargs_limit_the_retries_after_a_soft_time_limit(max_retries: int | None, attempts: int) -> None:

@@ -16,8 +16,6 @@ from quorate.celery import Celery, CeleryDifference, crontab
 from quorate.cluster.node.schedules.fire_times import FireTimes
 from quorate.testing import MemoryClient
 
-pytestmark = pytest.mark.unit
-
 START = datetime(2027, 1, 1, tzinfo=UTC)
 FIELDS = {"minute": (0, 59), "hour": (0, 23), "day_of_week": (0, 6), "day_of_month": (1, 31), "month_of_year": (1, 12)}
 

@@ -12,8 +12,6 @@ import pytest
 from quorate.celery import Celery
 from quorate.executor.handlers.registry import registered
 
-pytestmark = pytest.mark.unit
-
 
 def app(**settings: object) -> Celery:
     return Celery("settings", set_as_current=False, **settings)  # type: ignore[arg-type]

@@ -13,8 +13,6 @@ from quorate.cluster.celery.signaling.dispatch import Signal
 from quorate.testing import MemoryClient
 from tests.integration.celery_apps import celery_shop as shop
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def revoked() -> Iterator[list[tuple[object, ...]]]:

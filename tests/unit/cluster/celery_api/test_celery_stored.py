@@ -18,8 +18,6 @@ from quorate.cluster.celery.running.stored_errors import exception_of_dead_task
 from quorate.executor.handlers.registry import registered
 from quorate.testing import MemoryClient, in_memory
 
-pytestmark = pytest.mark.unit
-
 app = Celery("stored", set_as_current=False)
 ran: list[str] = []
 

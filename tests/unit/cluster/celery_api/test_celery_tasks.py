@@ -36,8 +36,6 @@ from quorate.executor.handlers.registry import registered
 from quorate.testing import MemoryClient, in_memory
 from tests.integration.celery_apps import celery_shop as shop
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture(autouse=True)
 def _current() -> None:

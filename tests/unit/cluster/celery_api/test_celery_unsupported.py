@@ -14,8 +14,6 @@ from quorate.celery import Celery, CeleryDifference
 from quorate.cluster.celery.settings import Settings
 from quorate.testing import MemoryClient
 
-pytestmark = pytest.mark.unit
-
 app = Celery("unsupported", set_as_current=False)
 
 

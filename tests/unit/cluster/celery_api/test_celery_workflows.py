@@ -30,8 +30,6 @@ from tests.integration.celery_apps.celery_flows import (
     total,
 )
 
-pytestmark = pytest.mark.unit
-
 NAIVE = datetime.fromisoformat("2030-01-02T03:04:05")
 
 

@@ -10,8 +10,6 @@ from hypothesis import strategies as st
 
 from quorate.cluster.values.task_ids import SALT_BITS, parse_key, parse_salt, uuid_of
 
-pytestmark = pytest.mark.unit
-
 
 @given(st.integers(1, 2**63 - 1), st.integers(0, 2**SALT_BITS - 1))
 @example(2**63 - 1, 0)

@@ -2,12 +2,8 @@
 
 from dataclasses import replace
 
-import pytest
-
 from quorate.cluster.chaos.checking.availability import AFTERMATH_S, CANCEL, find_unserved_calls
 from quorate.cluster.chaos.checking.history import History, InjectedFault, MadeCall, NodeSample
-
-pytestmark = pytest.mark.unit
 
 NODES = frozenset("abc")
 SILENCE = InjectedFault(kind="silence", names=("a",), began_s=100.0, ended_s=120.0, is_one_machine=True)

@@ -7,8 +7,6 @@ import pytest
 from quorate.cluster.chaos.checking.debouncing import find_wrong_debouncing
 from quorate.cluster.chaos.checking.history import AcceptedSubmit, Effect, History, TaskType
 
-pytestmark = pytest.mark.unit
-
 SUBMITS = [
     AcceptedSubmit(number=number, task_type=TaskType.DEBOUNCED, key=key, requested_s=0, accepted_s=0, debounce_key=name)
     for number, key, name in [(1, 41, "a"), (2, 41, "a"), (3, 42, "a"), (4, 43, "b")]

@@ -6,12 +6,9 @@ import subprocess
 import sys
 
 import psutil
-import pytest
 
 from quorate.cluster.chaos.injection.deployment_faults import kill_frozen
 from tests.waiting import until
-
-pytestmark = pytest.mark.unit
 
 # As under `nohup`, the worker survives the SIGHUP that the kernel sends before SIGCONT.
 PARENT_AND_WORKER = """

@@ -26,8 +26,6 @@ from quorate.cluster.chaos.checking.queries import has_never_run
 from quorate.cluster.values.task import Cancellation, CancelState, TaskState
 from quorate.executor import Guarantee
 
-pytestmark = pytest.mark.unit
-
 
 def accepted(key: int, task_type: TaskType, at_s: float = 10.0, **more: object) -> AcceptedSubmit:
     return AcceptedSubmit(number=key, task_type=task_type, key=key, requested_s=at_s, accepted_s=at_s + 0.01, **more)

@@ -7,8 +7,6 @@ import pytest
 from quorate import Unavailable
 from quorate.cluster.chaos.load.orders import Orders
 
-pytestmark = pytest.mark.unit
-
 
 def test_closing_it_before_its_start_does_not_hide_why_the_run_failed(tmp_path):
     with pytest.raises(Unavailable), closing(Orders("127.0.0.1:1", tmp_path, tmp_path / "effects")):

@@ -12,8 +12,6 @@ from quorate.cluster.chaos.injection.plan import Maintenance, Target, plan_fault
 from quorate.cluster.chaos.run import RunConfig
 from quorate.cluster.cli.main import app
 
-pytestmark = pytest.mark.unit
-
 
 def test_the_same_seed_is_the_same_plan_and_another_is_another() -> None:
     one, same, other = (plan_faults(KINDS, seed=seed, length_s=120, nodes=3) for seed in (7, 7, 8))

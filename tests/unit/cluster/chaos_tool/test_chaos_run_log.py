@@ -15,8 +15,6 @@ from quorate.cluster.chaos.run_log import add_run, read_runs, summary_of
 from quorate.cluster.cli.main import app
 from tests.unit.cluster.chaos_tool.test_chaos_judges import GOOD
 
-pytestmark = pytest.mark.unit
-
 KILL = InjectedFault(kind="kill a node", names=("node2",), began_s=9.0, ended_s=10.05)  # task 1 ran at 10.1
 RESET = replace(KILL, kind="reset all connections", ended_s=9.9)
 

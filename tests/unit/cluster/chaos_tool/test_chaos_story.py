@@ -16,8 +16,6 @@ from quorate.cluster.chaos.result import RunResult
 from quorate.cluster.chaos.run import RunConfig
 from tests.unit.cluster.chaos_tool.test_chaos_judges import GOOD
 
-pytestmark = pytest.mark.unit
-
 NOON_S = datetime(2027, 1, 31, 12, 0, 0).timestamp()
 FAULT = InjectedFault(kind="kill a node", names=("node2",), began_s=NOON_S + 1, ended_s=NOON_S + 3)
 

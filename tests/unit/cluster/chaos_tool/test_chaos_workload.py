@@ -14,8 +14,6 @@ from quorate.cluster.chaos.load import handlers
 from quorate.cluster.chaos.load.workload import HANDLERS, SPECIAL_VARIABLE, draw_task, read_effects
 from quorate.executor import decode_arguments
 
-pytestmark = pytest.mark.unit
-
 EFFECTS = Path("/effects.log")
 
 

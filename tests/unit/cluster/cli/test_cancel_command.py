@@ -17,8 +17,6 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.task import Cancellation, CancelState
 
-pytestmark = pytest.mark.unit
-
 
 class MemoryNode:
     """`answers`: what it says of a key, one after the other; the last one for ever. Of others: cancelled."""

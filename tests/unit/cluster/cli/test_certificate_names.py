@@ -13,8 +13,6 @@ from typer.testing import CliRunner, Result
 from quorate.cluster.cli.main import app
 from quorate.consensus import TlsFiles, certificate_end, make_authority
 
-pytestmark = pytest.mark.unit
-
 NODE = "quorate-0.quorate:7000"
 NAMES = ("quorate", "*.quorate.shop.svc", "10.1.2.3", "fd00::7")
 

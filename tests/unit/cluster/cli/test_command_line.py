@@ -18,8 +18,6 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, SettingsError
 
-pytestmark = pytest.mark.unit
-
 NODE = ["node", "--listen", "h:1", "--kafka", "h:2", "--handlers", "m", "--data-dir", "d"]
 
 

@@ -20,8 +20,6 @@ from quorate.executor.values.task import LogForm
 from quorate.executor.values.text.log_lines import log_formatter
 from quorate.testing import in_memory
 
-pytestmark = pytest.mark.unit
-
 RAW, ESCAPED = "a\x1b[2J\x9b31m\x07b", r"a\x1b[2J\x9b31m\x07b"
 
 

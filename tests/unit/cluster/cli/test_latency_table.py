@@ -3,8 +3,6 @@ import pytest
 from quorate.cluster.cli.monitoring.nodes import _trip
 from quorate.cluster.values.views import PeerView
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("connected", "trip_ms", "cell"), [(True, None, "connected"), (True, 1.5, "1.5"), (False, 1.5, "disconnected")]

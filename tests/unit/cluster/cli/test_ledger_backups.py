@@ -26,8 +26,6 @@ from quorate.consensus import KeyService, StoredLedger, SyncMode
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 
-pytestmark = pytest.mark.unit
-
 
 class BackupApi(LedgerDirectory):
     """The two methods of a node's API that a backup calls."""

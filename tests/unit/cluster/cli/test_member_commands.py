@@ -19,8 +19,6 @@ from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.views import MemberView
 
-pytestmark = pytest.mark.unit
-
 
 class MemoryGroup:
     """The part of a node's API that is asked here."""

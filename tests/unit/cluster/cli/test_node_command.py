@@ -10,8 +10,6 @@ from quorate.cluster.local.cluster_file import read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.node_command import node_command
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(("voters", "founders"), [(0, 5), (3, 3), (9, 5)])
 def test_only_the_first_ones_found_the_group(tmp_path: Path, voters: int, founders: int) -> None:

@@ -33,8 +33,6 @@ from quorate.consensus import Refused as RefusedByLedger
 from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.executor import Guarantee, Handler, decode_arguments
 
-pytestmark = pytest.mark.unit
-
 NOW_MS = int(datetime(2026, 12, 17, 12, tzinfo=UTC).timestamp() * 1000)
 
 

@@ -32,8 +32,6 @@ from quorate.cluster.values.views import (
 )
 from quorate.executor import encode_arguments
 
-pytestmark = pytest.mark.unit
-
 RUN = AttemptView(attempt=1, at_ms=1000, node="n1", error="Boom: no mail\ntrace")
 
 

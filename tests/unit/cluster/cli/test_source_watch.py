@@ -10,8 +10,6 @@ from quorate.cluster.local.cluster_file import read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.source_watch import SourceWatch
 
-pytestmark = pytest.mark.unit
-
 
 def write(folder: Path, *names: str) -> None:
     for name in names:

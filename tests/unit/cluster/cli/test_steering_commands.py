@@ -42,8 +42,6 @@ from quorate.cluster.values.views import (
 )
 from tests.unit.cluster.members.test_health import node as node_view
 
-pytestmark = pytest.mark.unit
-
 LANE = LaneView(
     lane="cpu-short", queued=7, running=1, slots=2, room=40, backlog_s=1.5, mean_s=0.002, median_wait_s=0.0005
 )

@@ -23,8 +23,6 @@ from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted, TaskSt
 from quorate.executor import Guarantee, decode_arguments
 from quorate.executor.internal_api import unpack_keys
 
-pytestmark = pytest.mark.unit
-
 
 class MemoryNode:
     """The part of a node's API that is asked here. "picky" takes no guarantee; `statuses`: what it says of keys."""

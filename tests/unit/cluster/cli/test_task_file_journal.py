@@ -5,8 +5,6 @@ import pytest
 from quorate.cluster.cli.submitting.task_file import TaskFile
 from quorate.cluster.values.errors import Refused
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize("content", ["", '{"format": 1, "dig'])
 def test_a_journal_without_a_record_is_not_blamed_on_the_task_file(tmp_path: Path, content: str) -> None:

@@ -12,8 +12,6 @@ from quorate import Retry, handler
 from quorate.cluster.cli.main import app
 from quorate.testing import in_memory
 
-pytestmark = pytest.mark.unit
-
 
 @handler
 def listed_fine() -> None:

@@ -15,8 +15,6 @@ from quorate.cluster.client.operator_conversation import OperatorConversation
 from quorate.cluster.rpc.operator_calls import CALLS
 from quorate.testing import in_memory
 
-pytestmark = pytest.mark.unit
-
 
 @handler(retry=None)
 def tenant_inverts(number: int) -> float:

@@ -16,8 +16,6 @@ from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor.rpc import read_token
 
-pytestmark = pytest.mark.unit
-
 TOKEN = "0123456789abcdef"
 
 

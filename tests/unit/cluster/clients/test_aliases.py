@@ -16,8 +16,6 @@ from quorate.consensus import CommandRefused, Outcome
 from quorate.consensus.ledger.packed import packed_map
 from quorate.consensus.transport.handshake import PROTOCOL_MAX
 
-pytestmark = pytest.mark.unit
-
 OUTCOMES = {1: None, 2: Outcome.DONE, 3: Outcome.DEAD, 4: Outcome.ABANDONED, 5: Outcome.CANCELLED}
 
 

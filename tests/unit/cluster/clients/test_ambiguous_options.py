@@ -17,8 +17,6 @@ from quorate.cluster.rpc import wire
 from quorate.cluster.values.option_names import ambiguous_option_warning
 from quorate.outbox import Outbox
 
-pytestmark = pytest.mark.unit
-
 
 @handler(name="ambiguous_render")
 def render(page: int, kind: str = "default", *, at: datetime | None = None) -> str:

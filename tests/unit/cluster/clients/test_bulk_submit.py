@@ -13,8 +13,6 @@ from quorate.cluster.rpc import wire
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted, TaskState, TaskStatus
 
-pytestmark = pytest.mark.unit
-
 TASKS = 20 * wire.TASKS_MAX
 REQUEST_TIMEOUT_S = 5.0
 

@@ -12,8 +12,6 @@ from quorate import Refused, Unavailable, consensus
 from quorate.cluster.rpc.caller_errors import error_of_code
 from quorate.cluster.server.call_errors import answer, left_s
 
-pytestmark = pytest.mark.unit
-
 
 class Context:
     """Stands in for gRPC's context, and raises the error that the client would raise."""

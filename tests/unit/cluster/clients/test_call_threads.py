@@ -8,8 +8,6 @@ import pytest
 
 from quorate.cluster.server.call_threads import CallThreads
 
-pytestmark = pytest.mark.unit
-
 WITHIN_S = 30.0
 
 

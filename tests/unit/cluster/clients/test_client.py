@@ -26,8 +26,6 @@ from quorate.cluster.values.views import LaneView, NodeView, PeerView
 from quorate.executor import decode_arguments, encode_value
 from tests.timing import assert_fast_once
 
-pytestmark = pytest.mark.unit
-
 
 class SharedLog:
     """What Raft and Kafka hold for all nodes: keys handed out, tasks stored (a key may be stored twice), results."""

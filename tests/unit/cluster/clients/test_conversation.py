@@ -10,8 +10,6 @@ from quorate.cluster.rpc import wire
 from quorate.cluster.values.errors import NobodyThere, Unavailable, WaitTimeout
 from quorate.cluster.values.task import Cancellation, CancelState, NewTask, Submitted
 
-pytestmark = pytest.mark.unit
-
 
 class Keys:
     """Answers Reserve; remembers how many were asked for."""

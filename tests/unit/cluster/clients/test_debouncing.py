@@ -18,8 +18,6 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.cli.submitting.task_file import submitted_keys
 from quorate.outbox import Outbox
 
-pytestmark = pytest.mark.unit
-
 runs: list[int] = []
 
 

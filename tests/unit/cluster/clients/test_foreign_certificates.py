@@ -25,8 +25,6 @@ from quorate.consensus.transport.handshake import Hello, Identity, Welcome, answ
 from quorate.consensus.transport.stream import Cipher
 from quorate.executor.internal_api import Access, load_ssl_context
 
-pytestmark = pytest.mark.unit
-
 HOST = "quorate-0.quorate.shop.svc"
 NODE, WILDCARD = f"{HOST}:7000", x509.DNSName("*.quorate.shop.svc")
 

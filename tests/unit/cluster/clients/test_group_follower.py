@@ -17,8 +17,6 @@ from quorate.cluster.rpc.mirror import fill
 from quorate.cluster.values.errors import Refused, TaskDead, WaitTimeout, WasCancelled
 from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
 
-pytestmark = pytest.mark.unit
-
 Value = TypeVar("Value")
 
 

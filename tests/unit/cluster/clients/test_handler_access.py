@@ -14,8 +14,6 @@ from quorate.cluster.server.handler_access import admit_handlers
 from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 
-pytestmark = pytest.mark.unit
-
 TLS = {"api_tls": True, "tls_dir": Path("certs")}
 
 

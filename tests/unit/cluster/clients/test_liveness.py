@@ -15,8 +15,6 @@ from quorate.cluster.rpc.liveness import (
 )
 from quorate.cluster.values.errors import Unavailable
 
-pytestmark = pytest.mark.unit
-
 STEP_S = 0.01
 ADDRESSES = tuple("abcdefg")
 

@@ -29,8 +29,6 @@ from quorate import (
 from quorate.cluster.testing.task_runs import POLL_S, drive
 from quorate.testing import AsyncMemoryClient, MemoryClient, SubmittedTask, in_memory
 
-pytestmark = pytest.mark.unit
-
 WITHIN_S = 20.0
 nobody = socket.socket()  # has a port, and accepts no connection
 nobody.bind(("127.0.0.1", 0))

@@ -44,8 +44,6 @@ from quorate.cluster.values.views import (
     UnfinishedPage,
 )
 
-pytestmark = pytest.mark.unit
-
 MIRRORED = {
     NodeView: pb.ViewResponse,
     MemberView: pb.MemberView,

@@ -11,8 +11,6 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.values.configuration.addresses import parse_addresses
 from quorate.cluster.values.errors import SettingsError
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("options", "words"),

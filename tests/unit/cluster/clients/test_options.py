@@ -20,8 +20,6 @@ from quorate.cluster.values.schedule import Schedule
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask
 from quorate.outbox import Outbox
 
-pytestmark = pytest.mark.unit
-
 DEFINED: dict[str, Any] = {one.name: one.default for one in TASK_OPTIONS}
 OF_CALLERS = {"at" if name == "at_ms" else name for name in DEFINED} | {"unique_scope"}
 OF_ONE_TASK = {"unique", "unique_for_s"}

@@ -20,8 +20,6 @@ from quorate.executor.values.typed_values.repairs import attach_repairs
 from tests.unit.cluster.clients import scoped_calls
 from tests.unit.cluster.clients.scoped_calls import NAMES, PARIS, TOKYO, Box, Team, User, equal_calls, keys_of
 
-pytestmark = pytest.mark.unit
-
 DIGESTS_OF_0_4 = {  # printed by `scoped_calls.py` with the source of that release
     "plain": "e388900d6658af3697df8506972e05ec",
     "keywords": "eb7dbbb04da19b853d04937b4d2d538e",

@@ -14,7 +14,6 @@ from quorate.cluster.client.submitting.submit_batcher import AsyncSubmitBatcher,
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.task import NewTask, Submitted
 
-pytestmark = pytest.mark.unit
 WITHIN_S = 10.0
 
 

@@ -30,8 +30,6 @@ from quorate.consensus import TlsFiles, make_authority, make_node_certificate
 from quorate.consensus.transport.authority import make_worker_certificate
 from quorate.executor.running.remote_workers.access import Access
 
-pytestmark = pytest.mark.unit
-
 API = "127.0.0.1:7101"
 TOKEN = "shop-0123456789abcdef"
 REQUEST = pb.SubmitRequest(tasks=[pb.NewTask(key=7, handler="add")])

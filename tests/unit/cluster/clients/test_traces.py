@@ -29,8 +29,6 @@ from quorate.outbox import Outbox
 from quorate.testing import in_memory
 from tests.unit.cluster.lifecycle.test_record_classifier import World
 
-pytestmark = pytest.mark.unit
-
 SOUND = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 app = Client("127.0.0.1:1")
 async_app = AsyncClient("127.0.0.1:1")

@@ -26,8 +26,6 @@ from tests.integration.standalone_executor.typed_handlers import (
     typed_ship,
 )
 
-pytestmark = pytest.mark.unit
-
 ORDER = Order(7, datetime(2026, 12, 22, 9, tzinfo=ZoneInfo("Europe/Berlin")))
 
 

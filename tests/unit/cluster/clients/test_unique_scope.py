@@ -21,8 +21,6 @@ from quorate.cluster.web.api.requests import submitted_task
 from quorate.outbox import Outbox
 from quorate.testing import AsyncMemoryClient, MemoryClient, in_memory
 
-pytestmark = pytest.mark.unit
-
 ADDRESS = "127.0.0.1:1"  # never contacted, because the cluster is in memory
 
 

@@ -12,8 +12,6 @@ from quorate.cluster.values.formats.delayed_record import Delayed, decode_delaye
 from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.queues import QueueId
 
-pytestmark = pytest.mark.unit
-
 NOW_MS = 1_000_000
 
 

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.delays.delay_instructions import MovingRecord, TierPartition
 from quorate.cluster.node.delays.due_runs import GIVEN_UP_AFTER_S, SHARED_S, DueRuns
 from quorate.cluster.values.log.queues import QueueId
-
-pytestmark = pytest.mark.unit
 
 SPOT, OTHER = TierPartition("t.delay.near", 0, 1), TierPartition("t.delay.near", 1, 2)
 QUEUE = QueueId("mail", priority="due")

@@ -10,8 +10,6 @@ import pytest
 
 from quorate.cluster.node.schedules.fire_times import FireTimes, ScheduleError
 
-pytestmark = pytest.mark.unit
-
 MINUTE_MS = 60_000
 DAY_MS = 86_400_000
 

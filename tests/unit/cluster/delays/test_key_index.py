@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.cluster.node.delays.key_index import CHUNK_RECORDS, NEAR_RECORDS, KeyIndex, Span
-
-pytestmark = pytest.mark.unit
 
 TIER = "t.delay.60s", 0
 

@@ -13,8 +13,6 @@ from quorate.cluster.node.schedules.firing_decision import Decision, decide, due
 from quorate.cluster.node.schedules.schedule_state import OPEN_MAX, Firing, ScheduleState, Skipped
 from quorate.cluster.values.schedule import Schedule
 
-pytestmark = pytest.mark.unit
-
 SECOND, HOUR = 1000, 3_600_000
 
 

@@ -26,8 +26,6 @@ from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.executor import encode_arguments
 from quorate.executor.values.encoding.time_zones import without_repairs
 
-pytestmark = pytest.mark.unit
-
 HOURLY = Schedule(name="s", handler="h", arguments=b"", every_ms=3_600_000)
 
 

@@ -16,8 +16,6 @@ from quorate.cluster.values.log.topics import DUE, QUEUES
 from quorate.cluster.values.task import NewTask
 from quorate.cluster.values.timing import Times, WhenDue, read_moment, times_of, wall_ms
 
-pytestmark = pytest.mark.unit
-
 NOW_MS = 1_800_000_000_000.25
 
 

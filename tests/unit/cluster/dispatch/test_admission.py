@@ -12,8 +12,6 @@ from quorate.cluster.node.submitting.admission import Admission
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, INDEX_BYTES_PER_TASK, IndexSummary, QueueCount
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 
-pytestmark = pytest.mark.unit
-
 LANE = "cpu-short"
 
 

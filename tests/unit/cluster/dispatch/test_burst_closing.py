@@ -17,8 +17,6 @@ from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.one_node import OneNode, only
 from tests.unit.cluster.dispatch import test_bursts, test_permits
 
-pytestmark = pytest.mark.unit
-
 QUEUE = QueueId("a", ordered=True)
 TENANTS = pytest.mark.parametrize("tenants", [1, 20])
 

@@ -18,8 +18,6 @@ from quorate.cluster.node.submitting.debounced_store import Command, Debounced, 
 from quorate.cluster.values.refusals import STILL_WRITING, encode_new_task
 from quorate.consensus import CommandRefused, Outcome, SingleLedger
 
-pytestmark = pytest.mark.unit
-
 ORDER, NOW_MS = 5, 1_800_000_000_000
 
 

@@ -32,8 +32,6 @@ from quorate.executor.internal_api import key_runs, pack_keys, unpack_keys
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import OneNode, Reads, only
 
-pytestmark = pytest.mark.unit
-
 QUEUE = QueueId("finish", dependent=True)
 FIRST_PART = 1 << 30
 KEYS = st.sampled_from([1, 1 << 26, 1 << 62]).flatmap(lambda base: st.integers(max(1, base - 9), base + 9))

@@ -14,8 +14,6 @@ from quorate.cluster.values.log.log_events import Reread
 from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.one_node import Capacity, OneNode, only
 
-pytestmark = pytest.mark.unit
-
 A, B = QueueId("a"), QueueId("b")
 
 

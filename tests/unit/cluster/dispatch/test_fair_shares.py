@@ -12,8 +12,6 @@ from quorate.cluster.node.limits.fair_shares import LocalUsage, divide_fairly, p
 from quorate.consensus import Share, ShareRow, operations
 from tests.ledger_driver import Driver
 
-pytestmark = pytest.mark.unit
-
 
 @given(st.integers(0, 50), st.dictionaries(st.integers(1, 99), st.integers(0, 20), max_size=6), st.integers(0, 9))
 def test_all_is_given_out_and_equally(total: int, wants: dict[int, int], rotation: int) -> None:

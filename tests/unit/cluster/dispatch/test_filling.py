@@ -18,8 +18,6 @@ from quorate.executor import Batch
 from quorate.executor.retries import REPEATED, SHARED
 from tests.dispatch.one_node import Capacity, OneNode, only
 
-pytestmark = pytest.mark.unit
-
 BULK, SIZE, WAIT_S = QueueId("bulk"), 10, 5.0
 VALUE = encode_envelope(Envelope(handler="bulk", arguments=b""))
 

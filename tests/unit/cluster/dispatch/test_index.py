@@ -19,8 +19,6 @@ from quorate.consensus import Claim, ClaimState
 from tests.dispatch.kafka import TOPIC, Partition
 from tests.dispatch.one_node import PARTITION, OneNode, only
 
-pytestmark = pytest.mark.unit
-
 A, B = QueueId("a"), QueueId("b")
 QUEUES = st.sampled_from([A, B])
 

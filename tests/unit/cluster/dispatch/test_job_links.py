@@ -37,8 +37,6 @@ from quorate.consensus.ledger.bindings import Binding
 from quorate.executor.internal_api import pack_keys, unpack_keys
 from tests.dispatch.one_node import OneNode, Reads, only
 
-pytestmark = pytest.mark.unit
-
 # For each of the keys 1 to n, the lower keys that it depends on.
 GRAPHS = (
     st.integers(1, 8)

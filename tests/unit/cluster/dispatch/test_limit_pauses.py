@@ -23,8 +23,6 @@ from quorate.executor import Task
 from tests.dispatch.one_node import OneNode
 from tests.unit.cluster.dispatch.test_permits import A, granted, limited_node
 
-pytestmark = pytest.mark.unit
-
 API, SEATS = Limit("paused-api", concurrency=9), Limit("paused-seats", concurrency=9, scope="tenant")
 CONTEXT: Any = SimpleNamespace(time_ms=77)
 ACME = tenant_digest("acme")

@@ -27,8 +27,6 @@ from quorate.cluster.values.refusals import tenant_digest
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Executor, Lane
 
-pytestmark = pytest.mark.unit
-
 
 def context(time_ms: int) -> Context:
     nothing: Any = None  # limits look at no table of keys

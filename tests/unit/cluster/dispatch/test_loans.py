@@ -29,8 +29,6 @@ from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import PARTITION, OneNode, only
 
-pytestmark = pytest.mark.unit
-
 A, B = QueueId("a"), QueueId("b")
 LOAN = Loan(1, 0, TOPIC, 0, [7], [encode_key(99)], [b"value"])
 

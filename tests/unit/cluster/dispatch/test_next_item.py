@@ -6,12 +6,8 @@ import queue
 import threading
 from contextlib import suppress
 
-import pytest
-
 from quorate.cluster.clocks import next_item
 from tests.waiting import until
-
-pytestmark = pytest.mark.unit
 
 
 def test_a_wait_that_expires_before_it_blocks_ends_without_an_item() -> None:

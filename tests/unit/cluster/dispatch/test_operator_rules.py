@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.limits.operator_rules import NO_RULES, OperatorRules
-
-pytestmark = pytest.mark.unit
 
 
 def test_without_rules_everything_runs() -> None:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.dispatch.index.overflow import UNSERVED_MAX
 from quorate.cluster.node.dispatch.instructions import Deliver, Discard
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from tests.dispatch.one_node import OneNode, only
-
-pytestmark = pytest.mark.unit
 
 TENANTS = [f"t{number}" for number in range(5 * UNSERVED_MAX)]
 

@@ -30,8 +30,6 @@ from quorate.executor.running.remote_workers import wire
 from quorate.testing import MemoryClient, run
 from tests.dispatch.one_node import OneNode, only
 
-pytestmark = pytest.mark.unit
-
 TOKENS = Limit("permits-tokens", rate=10, per="minute", weighted=True)
 RATE, POOL, NOW_MS = "60:rate", "0:pool", 1_000_000
 A = QueueId("a")

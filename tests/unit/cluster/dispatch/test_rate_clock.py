@@ -14,8 +14,6 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
 from tests.unit.cluster.dispatch.test_permits import Ledger
 
-pytestmark = pytest.mark.unit
-
 START_MS, HOUR_S, YEAR_S = 1_800_000_000_000, 3600, 365 * 86_400
 PERIOD_S = HOUR_S + HOUR_S // 64 + 1  # with the rounding
 ORIGIN = RecordOrigin(QueueId("a"), "tasks", 0, 1)

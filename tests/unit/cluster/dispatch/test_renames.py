@@ -13,8 +13,6 @@ from quorate.cluster.node.limits.renames import Rename, new_name, rename_refusal
 from quorate.cluster.node.retries.retry_record import PRIOR_GUARANTEE
 from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope, decode_envelope
 
-pytestmark = pytest.mark.unit
-
 
 def change_of(verb: Verb, old: str, new: str, at_ms: int) -> Change:
     return Change(verb=verb, subject=Subject(Kind.HANDLER, old), new_name=new, who="ann", at_ms=at_ms)

@@ -1,13 +1,9 @@
 """The periodic pass over a node's queues never keeps other tasks waiting."""
 
-import pytest
-
 from quorate.cluster.node.dispatch.instructions import Deliver
 from quorate.cluster.node.dispatch.review import VISITS_PER_STEP, Review
 from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.one_node import OneNode, only
-
-pytestmark = pytest.mark.unit
 
 
 def test_a_task_starts_while_many_queues_are_being_reviewed():

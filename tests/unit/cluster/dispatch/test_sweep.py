@@ -16,8 +16,6 @@ from quorate.cluster.values.log.queues import QueueId
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import OneNode, only
 
-pytestmark = pytest.mark.unit
-
 A, B = QueueId("a"), QueueId("b")
 
 

@@ -29,8 +29,6 @@ from quorate.consensus.ledger.packed.sharded_bitmap import from_keys
 from quorate.outbox import Outbox
 from tests.dispatch.one_node import OneNode, only
 
-pytestmark = pytest.mark.unit
-
 ran: list[str] = []
 
 

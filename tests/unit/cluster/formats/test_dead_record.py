@@ -17,8 +17,6 @@ from quorate.cluster.values.formats.dead_record import (
     encode_settlement,
 )
 
-pytestmark = pytest.mark.unit
-
 ATTEMPTS = (Attempt(attempt=1, at_ms=17, node="n1", error="E"), Attempt(attempt=2, at_ms=18, node="n2", error="F"))
 
 

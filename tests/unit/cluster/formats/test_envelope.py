@@ -25,8 +25,6 @@ from quorate.cluster.values.formats.envelope import (
     encode_key,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def test_an_envelope_is_read_back_as_it_was_written() -> None:
     envelope = Envelope(handler="send", kind="big", arguments=b"\x92\x90\x80", after=3, submitted_ms=17)

@@ -30,8 +30,6 @@ from quorate.cluster.values.log.legacy_topics import lane_topic
 from quorate.cluster.values.log.queues import UNREADABLE, QueueId
 from quorate.executor.values.encoding.payload import CallShape
 
-pytestmark = pytest.mark.unit
-
 TOPIC = "q.tasks"
 QUEUES = [QueueId("a"), QueueId("ab"), QueueId("é", "big", "due", "io-long", "tenant", True, CallShape(1, ("x",)))]
 ENVELOPE = encode_envelope(Envelope(handler="a", arguments=b"1"))

@@ -7,8 +7,6 @@ from quorate.cluster.node.recovery.takeover import takeover_refusal, token_of
 from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress, progress_in, progress_word
 from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owner, encode_owner, owner_of
 
-pytestmark = pytest.mark.unit
-
 PRODUCTION = Owner("3fa85f6457174562", "n1", 5, 0, nodes=("a:1", "b:1", "c:1"))
 OF_0_2 = Owner("3fa85f6457174562", "a-1", 5, 0)
 

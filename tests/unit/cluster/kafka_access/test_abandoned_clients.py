@@ -3,10 +3,6 @@
 import subprocess
 import sys
 
-import pytest
-
-pytestmark = pytest.mark.unit
-
 # The token callback runs on the client's own background thread, as do the callbacks of an admin client's futures.
 PROGRAM = """
 import gc, threading, time

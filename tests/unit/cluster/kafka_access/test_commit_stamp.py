@@ -18,8 +18,6 @@ from quorate.cluster.values.formats.commit_stamp import (
     stamped_metadata,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def pointing_to(checkpoint_id: int) -> str:
     return Pointer(id=checkpoint_id, position=10, first=10, stop=11).metadata

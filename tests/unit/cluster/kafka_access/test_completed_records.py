@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.cluster.kafka.topics.completed_records import CompletedRecords
-
-pytestmark = pytest.mark.unit
 
 HERE = ("q.cpu-short.normal", 0)
 

@@ -7,8 +7,6 @@ import pytest
 from quorate.cluster.kafka.topics.deleted_offsets import COMPARABLE_S, DeletedOffsets
 from quorate.cluster.values.log.records import Span
 
-pytestmark = pytest.mark.unit
-
 TASKS, TIER = ("tasks", 0), ("tier", 0)
 TOPICS = {"tasks": 1, "tier": 2}
 

@@ -11,8 +11,6 @@ from confluent_kafka import KafkaError, KafkaException
 
 from quorate.cluster.kafka.topics.expected_brokers import expected_brokers
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("replicas", "default", "expected"),

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from concurrent.futures import Future
 
-import pytest
-
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.consensus import NoQuorum
-
-pytestmark = pytest.mark.unit
 
 
 class Ledger:

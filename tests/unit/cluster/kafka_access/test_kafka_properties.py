@@ -21,8 +21,6 @@ from quorate.cluster.values.configuration.kafka_properties import (
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 
-pytestmark = pytest.mark.unit
-
 SECRET = "hunter2-hunter2"
 FILE = "security.protocol=SASL_SSL\nsasl.username=alice\n"
 

@@ -7,8 +7,6 @@ from confluent_kafka import KafkaError, KafkaException
 
 from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
 
-pytestmark = pytest.mark.unit
-
 
 class Broker:
     """Refuses with these codes, one a question, then answers."""

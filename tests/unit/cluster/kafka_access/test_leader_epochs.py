@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN, LeaderEpochs
-
-pytestmark = pytest.mark.unit
 
 
 def test_of_what_was_not_read_or_not_told_nothing_is_known() -> None:

@@ -11,8 +11,6 @@ from quorate.cluster.kafka.writing.partitioner import KEY_GROUP_SIZE, TASK_KEY_G
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import tasks_topic
 
-pytestmark = pytest.mark.unit
-
 
 def test_four_neighbours_share_a_partition_and_the_next_four_have_another() -> None:
     places = [partition_of(encode_key(key), KEY_GROUP_SIZE, 6) for key in range(KEY_GROUP_SIZE * 100)]

@@ -8,8 +8,6 @@ from confluent_kafka import KafkaError, ThrottleEvent
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 
-pytestmark = pytest.mark.unit
-
 
 class Node:
     """The problems of a node whose clock the test sets."""

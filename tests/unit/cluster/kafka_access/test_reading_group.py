@@ -7,8 +7,6 @@ import pytest
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, owner_topic, reading_group, tasks_topic
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize("prefix", ["quorate", "shop.eu", "shop.delay"])
 def test_every_topic_is_read_with_the_group_of_the_task_topic(prefix: str) -> None:

@@ -5,11 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-import pytest
-
 from quorate.cluster.values.settings import NodeSettings
-
-pytestmark = pytest.mark.unit
 
 
 def test_only_credentials_in_regular_files_are_read_again(tmp_path: Path) -> None:

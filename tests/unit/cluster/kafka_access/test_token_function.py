@@ -6,8 +6,6 @@ import pytest
 
 from quorate.cluster.kafka.access.token_function import PLACEHOLDER, TokenSource
 
-pytestmark = pytest.mark.unit
-
 EXPIRY = 9e9
 POOL = {"logicalCluster": "lkc-1", "identityPoolId": "pool-1"}
 

@@ -4,8 +4,6 @@ import pytest
 
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 
-pytestmark = pytest.mark.unit
-
 MISSING = "missing"
 
 

@@ -9,8 +9,6 @@ import pytest
 from quorate.cluster.kafka.topics.topic_rules import KEPT_FOREVER, split_into_requests, unmet_settings, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import Failure, Unapplied, UnsafeTopics, require_safety
 
-pytestmark = pytest.mark.unit
-
 
 def test_retention_is_requested_first_and_every_other_setting_alone() -> None:
     assert split_into_requests(wanted_settings("q.tasks", 3)) == [

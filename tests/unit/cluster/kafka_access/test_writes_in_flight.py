@@ -13,8 +13,6 @@ from quorate.cluster.kafka.writing.writes_in_flight import (
     await_reasons,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def call(writes: WritesInFlight, names: str, now: float = 0.0) -> tuple[Delivery, list[str | None]]:
     """Make a call that gives up immediately."""

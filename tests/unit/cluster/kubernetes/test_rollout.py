@@ -11,8 +11,6 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.kubernetes.rollout import BROKEN_S, Pod, is_finished, next_step
 from quorate.cluster.values.views import MemberView
 
-pytestmark = pytest.mark.unit
-
 UP = Pod(name="", uid="", is_outdated=True, is_ready=True, is_terminating=False, unchanged_s=600, running_s=600)
 UNREADY = replace(UP, is_ready=False)
 NEW = replace(UP, is_outdated=False)

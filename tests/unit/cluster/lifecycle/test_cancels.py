@@ -22,8 +22,6 @@ from quorate.consensus import Claim, ClaimState, Outcome
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
 from quorate.consensus.ledger.machine import LedgerMachine
 
-pytestmark = pytest.mark.unit
-
 
 class Ledger:
     """The real machine with the table, keys 1 to 99 handed out, and two open sessions: 1 and 2."""

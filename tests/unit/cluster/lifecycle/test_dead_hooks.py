@@ -10,8 +10,6 @@ from quorate import handler
 from quorate.executor import PAYLOAD_BYTES_MAX
 from quorate.testing import MemoryClient
 
-pytestmark = pytest.mark.unit
-
 CALLS: list[tuple[list[Any], str]] = []
 
 

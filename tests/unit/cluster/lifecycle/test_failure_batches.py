@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.retries.failure_batches import GATHER_S, FailureBatches, Failures
-
-pytestmark = pytest.mark.unit
 
 
 def test_occasional_failures_are_written_without_delay() -> None:

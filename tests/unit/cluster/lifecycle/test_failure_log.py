@@ -4,8 +4,6 @@ import pytest
 
 from quorate.cluster.node.retries.failure_log import LINES_PER_SECOND_MAX, FailureLog
 
-pytestmark = pytest.mark.unit
-
 
 def test_each_failure_is_a_line(caplog: pytest.LogCaptureFixture) -> None:
     failures = FailureLog()

@@ -9,8 +9,6 @@ from quorate.cluster.values.formats.envelope import GUARANTEE
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.executor import CheckTerms, Guarantee, Handler
 
-pytestmark = pytest.mark.unit
-
 LEAST, EXACTLY, MOST = Guarantee.AT_LEAST_ONCE, Guarantee.EXACTLY_ONCE, Guarantee.AT_MOST_ONCE
 
 

@@ -8,8 +8,6 @@ from quorate.cluster.node.history.history_buffer import BURST, SAMPLES_PER_SECON
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 
-pytestmark = pytest.mark.unit
-
 ENVELOPE = Envelope(handler="mail", kind="k", arguments=b"a", submitted_ms=5)
 VALUE = encode_envelope(ENVELOPE)
 WITH_OPTIONS = encode_envelope(Envelope(handler="mail", arguments=b"a", submitted_ms=5, options={"x": 1}))

@@ -28,8 +28,6 @@ from quorate.consensus import ClaimKind, ConsensusError, Decision, ExecuteAnswer
 from quorate.consensus.operations import Operation
 from tests.ledger_driver import Driver
 
-pytestmark = pytest.mark.unit
-
 
 class FakeLedger:
     """A real ledger behind futures that the test resolves."""

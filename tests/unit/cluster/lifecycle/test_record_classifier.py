@@ -19,8 +19,6 @@ from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.consensus import Claim, ClaimState, Outcome, SessionView
 from quorate.executor import CheckTerms, Guarantee, Handler
 
-pytestmark = pytest.mark.unit
-
 ORIGIN = RecordOrigin(QueueId("h", "k", priority="low", lane="cpu-short"), "t.tasks", 0, 1)
 OPEN, CLOSED = 8, 9
 

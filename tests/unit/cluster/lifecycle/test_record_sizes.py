@@ -56,8 +56,6 @@ from quorate.executor import (
 )
 from quorate.executor.retries import LATER, NAME_CHARS_MAX, RULES_MAX
 
-pytestmark = pytest.mark.unit
-
 VALUE_BYTES_MAX = 1_000_000 - 200  # the Kafka client's limit, less the key and the framing
 NOW_MS = 1_700_000_000_000
 WIDE = "\N{COLLISION SYMBOL}"  # four bytes

@@ -28,8 +28,6 @@ from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.executor import Fault, Guarantee, Handler, Outcome, Retry, Status, Task
 from quorate.executor.retries import class_names, fault_of
 
-pytestmark = pytest.mark.unit
-
 NOW_MS = 1_700_000_000_000
 MESSAGE_BYTES_MAX = 1_048_588  # the broker's default
 BROKEN = Fault(("builtins.ValueError", "builtins.Exception"))

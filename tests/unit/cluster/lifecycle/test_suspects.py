@@ -12,8 +12,6 @@ from quorate.consensus import operations
 from quorate.consensus.key_reads import KeyReads
 from tests.ledger_driver import Driver
 
-pytestmark = pytest.mark.unit
-
 
 def search(claims: int, *, kills_after_s: float = 0.0, deaths_max: int = 3) -> list[Suspicion]:
     """Return a poison task's records, if its node has this many claims at each death."""

@@ -61,8 +61,6 @@ from quorate.executor.retries import ATTEMPTS_MAX
 from tests.dispatch.deliveries import Deliveries
 from tests.life_invariants import check_invariants
 
-pytestmark = pytest.mark.unit
-
 ORIGIN = RecordOrigin(QueueId("h"), "t", 0, 1)
 LATER = RecordOrigin(QueueId("h"), "t", 0, 2)
 ONCE = Terms(guarantee=Guarantee.EXACTLY_ONCE)

@@ -12,8 +12,6 @@ from quorate.cluster.node.handlers.absent_handlers import DAY_S, FILE_NAME, REME
 from quorate.executor import Handler, Source
 from quorate.executor.handlers.source import Kind
 
-pytestmark = pytest.mark.unit
-
 REMOTE = Handler(name="resize", source=Source(name="workers", kind=Kind.REMOTE))
 
 

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from quorate.cluster.node.monitoring.activity import ClusterSample, activity
 from quorate.cluster.values.views import BacklogView, LanesView, LaneView, NodeView, RunnerView
-
-pytestmark = pytest.mark.unit
 
 RUNNER = RunnerView(pid=9, form="process", is_long=False, slots=1, running=1, state="ready", rss_bytes=1000)
 NODE = NodeView(

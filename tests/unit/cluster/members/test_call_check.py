@@ -7,8 +7,6 @@ import pytest
 from quorate.cluster.node.submitting.call_check import call_refusal
 from quorate.executor.values.encoding.payload import CallShape
 
-pytestmark = pytest.mark.unit
-
 SLIPS = {
     "countdown": "did you mean 'delay_s'?",
     "delay": "did you mean 'delay_s'?",

@@ -11,8 +11,6 @@ import pytest
 from quorate.cluster.node.monitoring.diagnosis import diagnose, expiring_inputs
 from quorate.cluster.values.views import MachineView, NodeView, PeerView, UnfinishedView
 
-pytestmark = pytest.mark.unit
-
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 WELL = MachineView(
     node="n1",

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.limits.drains import drain_refusal, drained_nodes
 from quorate.cluster.node.limits.limit_commands import parse_change
 from quorate.cluster.node.limits.limits_table import LimitsState, changed
-
-pytestmark = pytest.mark.unit
 
 
 def test_it_is_drained_until_that_is_undone() -> None:

@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews
-
-pytestmark = pytest.mark.unit
 
 DIRECTORY = HandlerDirectory.of(
     [NodeNews(name="a", handlers=("pdf",), parameters={"pdf": "path"}), NodeNews(name="b", handlers=("pdf", "mail"))]

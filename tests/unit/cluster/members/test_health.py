@@ -15,8 +15,6 @@ from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.views import NodeView, PeerView, ProblemView
 
-pytestmark = pytest.mark.unit
-
 
 def node(name: str, *others: str, leads: bool = False, ready: bool = True, **counters: int) -> NodeView:
     return NodeView(

@@ -11,8 +11,6 @@ from hypothesis import strategies as st
 from quorate.cluster.node.handlers.label_changes import labels_to_replicate
 from quorate.executor import Label, Lane
 
-pytestmark = pytest.mark.unit
-
 SHORT = Label(
     handler="thumb", kind="", lane=Lane.CPU_SHORT, why="p95 <= 50 ms", mean_s=0.012, p95_s=0.05, cpu_s=0.01, samples=50
 )

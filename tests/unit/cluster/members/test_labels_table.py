@@ -23,7 +23,6 @@ from quorate.cluster.node.handlers.labels_table import (
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Label, Lane
 
-pytestmark = pytest.mark.unit
 _nothing: Any = None
 SOMEWHERE = Context(proposer=1, time_ms=0, sessions=_nothing, blocks=_nothing, executed=_nothing)
 

@@ -18,8 +18,6 @@ from quorate.cluster.node.members.node_news import (
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.task import ProgressView
 
-pytestmark = pytest.mark.unit
-
 
 def test_news_arrive_as_they_were_told() -> None:
     news = NodeNews(

@@ -6,8 +6,6 @@ import pytest
 
 from quorate.cluster.node.members.node_versions import NodeVersions
 
-pytestmark = pytest.mark.unit
-
 OLD, NEW = 3, 4
 
 

@@ -12,8 +12,6 @@ from quorate.cluster.node.partitions.partitions_table import NUMBERS_MAX, OPCODE
 from tests.ledger_driver import Refusal
 from tests.ownership_world import World
 
-pytestmark = pytest.mark.unit
-
 
 def cluster(names: str, **options: Any) -> World:
     world = World(**options)

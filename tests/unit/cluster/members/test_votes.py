@@ -6,8 +6,6 @@ import pytest
 
 from quorate.cluster.node.members.votes import Change, VoterReplacement, promotion_refusal
 
-pytestmark = pytest.mark.unit
-
 
 def test_another_node_comes_before_the_lost_one_goes() -> None:
     votes = VoterReplacement(10.0)

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.django_tasks.records import Call, Run, as_dict, from_dict
 from quorate.cluster.django_tasks.result_ids import ResultId, verified
 from quorate.executor import encode_value
-
-pytestmark = pytest.mark.unit
 
 NAMES = ("shop.tasks.pay", "shop.tasks.ship")
 SHIP = ResultId("shop.tasks.ship", 129, 1_800_000_000_000)

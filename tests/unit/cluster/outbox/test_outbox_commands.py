@@ -15,8 +15,6 @@ from quorate.cluster.cli.main import app
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.outbox.outbox_table import OutboxTable, row_values
 
-pytestmark = pytest.mark.unit
-
 ROOT = Path(__file__).parents[4]
 TABLE = OutboxTable()
 

@@ -6,12 +6,8 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-import pytest
-
 from quorate import handler, testing
 from quorate.outbox import Outbox
-
-pytestmark = pytest.mark.unit
 
 shipped: list[int] = []
 

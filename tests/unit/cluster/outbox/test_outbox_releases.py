@@ -10,14 +10,10 @@ from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
 
-import pytest
-
 from quorate import handler, testing
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.outbox import Outbox
 from tests.chaos.upgrades.versioned_node import unpack_release
-
-pytestmark = pytest.mark.unit
 
 TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 PRELUDE = """

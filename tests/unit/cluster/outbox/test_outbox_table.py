@@ -23,8 +23,6 @@ from quorate.cluster.outbox.outbox_table import (
 from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
 
-pytestmark = pytest.mark.unit
-
 NOW_MS = 1_800_000_000_000.5
 GIVEN = {
     "priority": "low",

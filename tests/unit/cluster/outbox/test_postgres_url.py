@@ -7,8 +7,6 @@ import pytest
 from quorate.cluster.outbox.postgres_url import libpq_url
 from quorate.cluster.values.errors import SettingsError
 
-pytestmark = pytest.mark.unit
-
 KNOWN = {"host", "sslmode", "options"}
 
 

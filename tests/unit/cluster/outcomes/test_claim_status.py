@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.task_status.claim_status import claimed_status
 from quorate.cluster.values.task import ProgressView, TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState
-
-pytestmark = pytest.mark.unit
 
 WAITS = TaskStatus(key=7, state=TaskState.WAITING)
 FAR = ProgressView(done=1, total=None, note="")

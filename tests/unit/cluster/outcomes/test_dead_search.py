@@ -30,8 +30,6 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.log.records import StoredRecord, parse_place
 from quorate.cluster.values.views import AttemptView, DeadFilter
 
-pytestmark = pytest.mark.unit
-
 
 def dead(
     key: int, offset: int, *, handler: str = "send", error: str = "Boom", at_ms: int = 100, **options: object

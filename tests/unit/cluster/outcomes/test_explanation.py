@@ -13,8 +13,6 @@ from quorate.cluster.values.views import RunView
 from quorate.executor import Lane, TaskPlace
 from quorate.executor.values.stats import RunningTask
 
-pytestmark = pytest.mark.unit
-
 NOW = 1_767_268_800_000  # 2026-01-01 12:00 UTC
 HOUR = 3_600_000
 PAUSE = Change(number=1, at_ms=NOW - HOUR, who="ann@h", verb=Verb.PAUSE, subject=Subject(Kind.HANDLER, "mail"))

@@ -13,8 +13,6 @@ from quorate.cluster.values.formats.history_block import EndedRun, encode_block
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.views import TaskFilter
 
-pytestmark = pytest.mark.unit
-
 T = 1_800_000_000_000
 
 

@@ -38,8 +38,6 @@ from quorate.executor import Context, decode_arguments
 from quorate.testing import MemoryClient
 from tests.unit.cluster.web.sample_metrics import lanes, scraped
 
-pytestmark = pytest.mark.unit
-
 LANE, NOW_MS = "io-short", 100_000
 
 

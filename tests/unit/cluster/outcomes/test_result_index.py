@@ -7,8 +7,6 @@ import pytest
 from quorate.cluster.node.results.result_index import Found, ResultIndex, Span, slack_s
 from quorate.cluster.values.formats.lost_result import LOST_RESULT
 
-pytestmark = pytest.mark.unit
-
 TTL_S = 100.0
 TTL_MS = 100_000
 GONE = Found(is_gone=True)

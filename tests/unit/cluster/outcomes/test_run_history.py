@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.node.load.run_history import PERIOD_MS, PERIODS_KEPT, RunHistory, RunTotals
-
-pytestmark = pytest.mark.unit
 
 
 def test_a_period_has_what_was_added_in_it() -> None:

@@ -8,8 +8,6 @@ from quorate.cluster.node.task_status import task_reports
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.executor import Outcome, Progress, Status
 
-pytestmark = pytest.mark.unit
-
 
 def progress(key: int, done: float) -> Progress:
     return Progress(seq=key, key=key, done=done, total=10.0, note="")

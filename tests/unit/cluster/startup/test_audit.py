@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.cluster.local.audit import AuditResult, audit_tasks
-
-pytestmark = pytest.mark.unit
 
 KEYS = range(1, 101)
 

@@ -8,8 +8,6 @@ import pytest
 
 from quorate.cluster.node.core_affinity import choose_core
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("home", "own", "busy", "wanted"),

@@ -11,8 +11,6 @@ import pytest
 from quorate.cluster.local.demo_handlers import UNPARSABLE, SyntaxCounts, count_syntax, counts_of
 from quorate.executor import Context
 
-pytestmark = pytest.mark.unit
-
 
 def _rows(database: Path) -> list[tuple[int, str, int]]:
     with contextlib.closing(sqlite3.connect(database)) as connection:

@@ -5,8 +5,6 @@ import pytest
 from quorate.cluster.local.audit import audit_tasks
 from quorate.cluster.local.demo.report import Effect, Report, Tally, tally
 
-pytestmark = pytest.mark.unit
-
 PAYMENT, REPORT, NOTIFICATION = KEYS = 1, 2, 3
 
 

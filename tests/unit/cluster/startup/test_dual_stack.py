@@ -13,8 +13,6 @@ from quorate.cluster.web.web_server import WebServer
 from quorate.consensus.transport.listener import Listener
 from quorate.executor.internal_api import is_loopback
 
-pytestmark = pytest.mark.unit
-
 
 def loopback_hosts() -> list[str]:
     try:

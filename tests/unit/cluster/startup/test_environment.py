@@ -1,8 +1,4 @@
-import pytest
-
 from quorate.cluster.values.configuration.environment import misspelling_warnings
-
-pytestmark = pytest.mark.unit
 
 
 def test_a_misspelt_variable_is_named_with_the_right_one() -> None:

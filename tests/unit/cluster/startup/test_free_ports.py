@@ -11,8 +11,6 @@ from quorate.cluster.local import free_ports as chosen
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.values.errors import Unavailable
 
-pytestmark = pytest.mark.unit
-
 
 def test_who_chooses_at_the_same_time_gets_others(monkeypatch: pytest.MonkeyPatch) -> None:
     few = free_ports(1)[0] + 1

@@ -14,8 +14,6 @@ from quorate.cluster.cli.first_process import INIT_VARIABLE
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.settings import NodeSettings, read_settings
 
-pytestmark = pytest.mark.unit
-
 FOLDER = Path(__file__).parents[4] / "examples" / "deploy"
 KNOWN = {one.name for one in fields(NodeSettings) if "help" in one.metadata}
 SWITCHES = {one.name for one in fields(NodeSettings) if one.default is False}

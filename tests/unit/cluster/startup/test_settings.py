@@ -10,8 +10,6 @@ from quorate.cluster.values.configuration.addresses import bound_address
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import read_settings
 
-pytestmark = pytest.mark.unit
-
 FILE = 'listen = "127.0.0.1:7000"\nkafka = "from-file"\nhandlers = ["a", "b"]\ndata-dir = "d"\nworkers = 3\n'
 KNOWN = {"listen", "kafka", "handlers", "data_dir", "workers"}
 

@@ -15,8 +15,6 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.start_check import start_problems
 from quorate.cluster.values.settings import NodeSettings
 
-pytestmark = pytest.mark.unit
-
 
 def problems(tmp_path: Path, **given: Any) -> list[str]:
     listen, kafka = free_addresses(2)

@@ -20,8 +20,6 @@ from quorate.cluster.values.views import (
 from quorate.cluster.web.alarms import Severity, alarms
 from quorate.cluster.web.node_calls import NodeResponse
 
-pytestmark = pytest.mark.unit
-
 NOW_MS = 1_800_000_000_000  # 2027-01-15
 NODE = NodeView(
     name="n1",

@@ -7,14 +7,10 @@ import json
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 
-import pytest
-
 from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.web.feeds import Feeds, Part
 from quorate.cluster.web.page_access import Visitor
 from quorate.cluster.web.snapshots import Json
-
-pytestmark = pytest.mark.unit
 
 ANN = Visitor(name="ann", role=Role.READ)
 

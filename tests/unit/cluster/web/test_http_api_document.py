@@ -9,7 +9,6 @@ from pathlib import Path
 from urllib.parse import urljoin
 from uuid import UUID
 
-import pytest
 from openapi_spec_validator import validate
 
 from quorate.cluster.client.submitting.json_tasks import FIELDS
@@ -18,8 +17,6 @@ from quorate.cluster.web.api import responses
 from quorate.cluster.web.api.openapi import openapi_document
 from quorate.cluster.web.api.routes import OPERATIONS
 from tests.openapi_check import assert_documented
-
-pytestmark = pytest.mark.unit
 
 DOCUMENT = openapi_document()
 MANUAL = (Path(__file__).parents[4] / "docs/use/http-api.md").read_text()

@@ -14,7 +14,6 @@ import yaml
 
 from tests.unit.cluster.web.sample_metrics import lanes, scraped
 
-pytestmark = pytest.mark.unit
 PROJECT = Path(__file__).parents[4]
 MONITORING = PROJECT / "examples" / "monitoring"
 MANUAL = PROJECT / "docs" / "operate" / "monitoring.md"

@@ -9,8 +9,6 @@ import pytest
 from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.web.page_access import PageAccess, Refusal, Visitor, is_https
 
-pytestmark = pytest.mark.unit
-
 READER, ADMIN = "r" * 16, 'a;"b' * 8
 GUARDED = PageAccess([Caller("wall", Role.READ, READER), Caller("ann", Role.OPERATE, ADMIN)], is_local=True)
 HERE = "127.0.0.1"

@@ -25,7 +25,6 @@ from quorate.cluster.web.web_server import WebServer, _PlainProbes
 from quorate.consensus import TlsFiles
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
 
-pytestmark = pytest.mark.unit
 SETTINGS = NodeSettings(listen="127.0.0.1:1", data_dir=Path("unused"))
 
 

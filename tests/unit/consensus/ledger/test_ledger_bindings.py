@@ -11,8 +11,6 @@ from quorate.consensus.ledger.table import Context
 from quorate.consensus.operations import BindAnswer, UnbindAnswer
 from tests.ledger_driver import Driver
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def ledger() -> Driver:

@@ -9,8 +9,6 @@ from quorate.consensus.ledger.blocks import KEYS_END, RESERVE_KEYS_MAX
 from quorate.consensus.ledger.commands import CommandRefused
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 
 def test_blocks_follow_one_another_whoever_asks() -> None:
     ledger = Driver(keys=0)

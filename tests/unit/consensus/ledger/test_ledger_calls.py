@@ -16,8 +16,6 @@ from quorate.consensus.operations import OPERATION_KEYS_MAX, ExecuteAnswer
 from quorate.consensus.replica.group_commit import Call
 from quorate.consensus.replica.wakeups import WakeupChains
 
-pytestmark = pytest.mark.unit
-
 
 class Sent(KeyCalls):
     """The calls as they are handed to the Raft thread; the test ends them."""

@@ -14,8 +14,6 @@ from quorate.consensus.ledger.packed.packed_rows import PackedRows
 from quorate.consensus.operations import ClaimAnswer
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def ledger() -> Driver:

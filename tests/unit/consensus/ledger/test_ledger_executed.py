@@ -16,8 +16,6 @@ from quorate.consensus.ledger.packed.sharded_bitmap import (
     to_list,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def bounds(*ranges: range) -> list[int]:
     return [edge for each in ranges for edge in (each.start, each.stop)]

@@ -28,8 +28,6 @@ from quorate.consensus.ledger.refusals import RefusalCode
 from quorate.consensus.ledger.sessions import STORED_ANSWERS_MAX
 from quorate.consensus.ledger.table import Context
 
-pytestmark = pytest.mark.unit
-
 
 def apply(machine: LedgerMachine, seq: int, *commands: Any, proposer: int = 1, below: int = 0, term: int = 1) -> Any:
     answers = machine.apply(encode_entry(Entry(proposer, seq, below, 0, list(commands))), term).answers

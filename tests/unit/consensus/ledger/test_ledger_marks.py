@@ -16,8 +16,6 @@ from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
 from quorate.consensus.operations import CancelAnswer, ExecuteAnswer, Operation
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 NEW, ALREADY, LATE, OVERTAKEN = ExecuteAnswer
 
 

@@ -8,8 +8,6 @@ from quorate.consensus import operations
 from quorate.consensus.ledger.members import MEMBERS_MAX
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 
 def test_members_are_unknown_until_the_first_change_and_then_what_the_last_said() -> None:
     ledger = Driver()

@@ -9,8 +9,6 @@ from quorate.consensus.ledger.commands import Opcode
 from quorate.consensus.ledger.sessions import STORED_BYTES_MAX, Incarnation
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 
 def test_a_second_session_of_one_life_closes_the_first() -> None:
     ledger = Driver()

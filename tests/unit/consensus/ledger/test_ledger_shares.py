@@ -12,8 +12,6 @@ from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.shares import NAMES_MAX, Share
 from tests.ledger_driver import Driver, Refusal
 
-pytestmark = pytest.mark.unit
-
 
 def hold(ledger: Driver, session: int, count: int, total: int = 5, wanted: int = 5) -> int:
     [held] = ledger.do(operations.share([ShareRow("charge", total, count, wanted)]), session)

@@ -16,7 +16,6 @@ from quorate.consensus.ledger.commands import ENTRY_BYTES_MAX, Entry, encode_ent
 from quorate.consensus.operations import OPERATION_KEYS_MAX, ExecuteAnswer, Operation
 from tests.ledger_driver import Driver
 
-pytestmark = pytest.mark.unit
 WIDEST = 1 << 62
 keys_lists = st.lists(st.integers(1, 1000), min_size=1, max_size=30)
 

@@ -14,8 +14,6 @@ from quorate.consensus.ledger.packed.packed_map import PackedMap, shard_of
 from quorate.consensus.ledger.packed.packed_rows import CHUNK_ROWS_MAX, PackedRows, Row
 from quorate.consensus.replica.snapshot_job import APPLIED_BYTES_PER_SECTION, REPLAY_SHARE
 
-pytestmark = pytest.mark.unit
-
 SAME_SHARD = ["7", "98328", "100136", "109715", "122318"]
 
 

@@ -9,8 +9,6 @@ from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, 
 from quorate.cluster.values.schedule import Schedule
 from quorate.consensus import CommandRefused, Outcome, SingleLedger
 
-pytestmark = pytest.mark.unit
-
 
 def test_a_value_belongs_to_its_first_key_until_its_time_is_over_and_the_key_executed() -> None:
     ledger = SingleLedger()

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import random
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.consensus.raft.append_check import Accept, Divergence, LogEntry, Mismatch, check_append
-
-pytestmark = pytest.mark.unit
 
 
 def log(*terms: int, first: int = 1) -> list[LogEntry]:

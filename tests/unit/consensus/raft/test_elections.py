@@ -6,7 +6,6 @@ import pytest
 
 from quorate.consensus.raft.elections import LogEnd, PreVote, is_majority, would_vote
 
-pytestmark = pytest.mark.unit
 GROUP = ("a", "b", "c")
 
 

@@ -12,8 +12,6 @@ from hypothesis import strategies as st
 from quorate.consensus.raft.group_views import GroupView, Source, disagreement, prevailing_founders, view_from
 from quorate.consensus.storage.founding import Founding, founding_from, founding_in
 
-pytestmark = pytest.mark.unit
-
 FOUNDING = Founding("00ff", ("a", "b", "c"))
 PLAIN = st.recursive(st.none() | st.integers(0, 9) | st.sampled_from(["a", "log", "founders"]), st.lists, max_leaves=8)
 

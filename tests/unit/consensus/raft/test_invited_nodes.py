@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from random import Random
 
-import pytest
-
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.peers import INVITED_S
@@ -13,8 +11,6 @@ from quorate.consensus.raft.raft_node import RaftNode
 from tests.simulation.machines.clock import Timeline
 from tests.simulation.machines.network import Network, SimLinks
 from tests.unit.consensus.storage.stored import new_disk, opened
-
-pytestmark = pytest.mark.unit
 
 OWN, MISTYPED, THERE = "n1:7000", "n8:7000", "n9:7000"
 

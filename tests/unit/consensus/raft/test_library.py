@@ -8,7 +8,6 @@ from random import Random
 from typing import Any
 
 import pysyncobj.syncobj
-import pytest
 
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.raft.environment import Environment
@@ -16,8 +15,6 @@ from quorate.consensus.raft.raft_node import RaftNode
 from tests.simulation.machines.clock import Timeline
 from tests.simulation.machines.network import Network, SimLinks
 from tests.unit.consensus.storage.stored import new_disk, opened
-
-pytestmark = pytest.mark.unit
 
 
 def test_importing_the_library_leaves_the_socket_module_working() -> None:

@@ -15,7 +15,6 @@ from quorate.consensus.raft.membership import (
     refusal,
 )
 
-pytestmark = pytest.mark.unit
 GROUP = ("a", "b", "c")
 
 

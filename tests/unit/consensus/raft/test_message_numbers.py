@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.raft.replication import MessageNumbers
-
-pytestmark = pytest.mark.unit
 
 
 def sent(numbers: MessageNumbers, peer: str = "b") -> int:

@@ -10,7 +10,6 @@ from hypothesis import strategies as st
 
 from quorate.consensus.raft.messages import FIELDS, entries_of, hashes_of, validation_error
 
-pytestmark = pytest.mark.unit
 EXAMPLES: dict[type, Any] = {int: 7, bool: True, bytes: b"x", list: [], float: 1.5}
 GOOD = {
     kind: {"type": kind, **{name: EXAMPLES[type_] for name, type_ in fields.items()}} for kind, fields in FIELDS.items()

@@ -15,8 +15,6 @@ from quorate.consensus.raft.replication import UNANSWERED_MAX, Replication
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.snapshots import SnapshotHead, SnapshotStore
 
-pytestmark = pytest.mark.unit
-
 
 class Peer(str):
     """Stands for the library's node: hashable, with an id."""

@@ -5,13 +5,11 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from quorate.consensus.raft.snapshot_transfer import CHUNK_BYTES, RESEND_AFTER_S, WINDOW_CHUNKS, Transfer
 
-pytestmark = pytest.mark.unit
 WINDOW_BYTES = WINDOW_CHUNKS * CHUNK_BYTES
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -18,7 +17,6 @@ from quorate.consensus.operations import Operation
 from quorate.consensus.replica.command_batch import CommandBatch, MergeableCommand
 from quorate.consensus.replica.group_commit import GATHER_S, REGULAR_URGENT, Call, GroupCommit
 
-pytestmark = pytest.mark.unit
 PROPOSER, KEYS = 9, 12
 PAIRS = st.lists(st.tuples(st.integers(1, KEYS), st.integers(0, 2)), min_size=1, max_size=4, unique_by=lambda p: p[0])
 KINDS = st.sampled_from([operations.claim, operations.release, operations.fail])

@@ -16,8 +16,6 @@ from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.snapshots import SnapshotHead
 from quorate.consensus.transport.links import SocketLinks
 
-pytestmark = pytest.mark.unit
-
 
 def test_an_unreadable_snapshot_leaves_the_port_free(tmp_path: Path) -> None:
     (node,) = free_addresses(1)

@@ -25,7 +25,6 @@ from quorate.consensus.replica.group_commit import (
     GroupCommit,
 )
 
-pytestmark = pytest.mark.unit
 PROPOSER = 77
 TIME_MS = 1_700_000_000_000
 SESSION_CLOSED = refused(SessionClosed(1))

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.replica.leases import LeaseTracker, OwnLease
-
-pytestmark = pytest.mark.unit
 
 
 def overdue_at(judge: LeaseTracker, term: int, sessions: list[tuple[int, int]], looks: range) -> list[tuple[int, int]]:

@@ -21,8 +21,6 @@ from quorate.consensus.storage.journal import SyncMode
 from quorate.consensus.storage.snapshots import Snapshot, SnapshotHead
 from quorate.consensus.transport.links import SocketLinks
 
-pytestmark = pytest.mark.unit
-
 FULL = DiskFull("a snapshot cannot be written", OSError(errno.ENOSPC, "No space left on device"))
 
 

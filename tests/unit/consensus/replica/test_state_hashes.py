@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.consensus.replica.state_hashes import CHECKPOINT_ENTRIES, StateHashes
 
-pytestmark = pytest.mark.unit
 GROUP = ("a", "b", "c")
 AT = 3 * CHECKPOINT_ENTRIES
 

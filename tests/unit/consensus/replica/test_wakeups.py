@@ -4,12 +4,9 @@ from __future__ import annotations
 
 import threading
 
-import pytest
-
 from quorate.consensus.replica.wakeups import CHAINS, STALL_S, Waiter, WakeupChains
 from tests.waiting import until
 
-pytestmark = pytest.mark.unit
 WITHIN_S = 10.0
 
 

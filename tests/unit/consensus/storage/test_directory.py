@@ -30,8 +30,6 @@ from tests.unit.consensus.storage.stored import (
     save_snapshot,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def test_a_directory_is_used_by_one_process_at_a_time(tmp_path: Path) -> None:
     path = tmp_path / "deep" / "data"

@@ -29,9 +29,6 @@ from tests.unit.consensus.storage.stored import (
     segments,
 )
 
-pytestmark = pytest.mark.unit
-
-
 # -- what is kept
 
 

@@ -20,8 +20,6 @@ from tests.unit.consensus.storage.stored import (
     opened,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def read_again(files: dict[str, bytes]) -> list[LogEntry] | None:
     """None: refused, with instructions."""

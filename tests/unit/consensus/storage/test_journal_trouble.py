@@ -15,8 +15,6 @@ from quorate.consensus.storage.records import FileKind, encode_header
 from tests.simulation.machines.disk import SimDisk, SimFile
 from tests.unit.consensus.storage.stored import CLUSTER, NODE, SMALL, append, entry, indexes, new_disk, opened, segments
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize("act", [Journal.sync, Journal.write], ids=["sync", "write"])
 def test_a_full_disk_loses_and_doubles_nothing_whatever_room_is_left(act: Callable[[Journal], None]) -> None:

@@ -26,8 +26,6 @@ from quorate.consensus.storage.records import (
     scan,
 )
 
-pytestmark = pytest.mark.unit
-
 HEADER_DATA = encode_header(FileKind.SEGMENT, cluster="c", node="n:1", extra=(1, 1))
 
 

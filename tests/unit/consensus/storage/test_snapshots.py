@@ -24,8 +24,6 @@ from tests.unit.consensus.storage.stored import (
     save_snapshot,
 )
 
-pytestmark = pytest.mark.unit
-
 
 def store_on(disk: SimDisk, node: str = NODE) -> SnapshotStore:
     return SnapshotStore(disk, cluster=CLUSTER, node=node)

@@ -11,8 +11,6 @@ from quorate.consensus.storage.votes import SLOT_NAMES, Vote, VoteSlots, create_
 from tests.simulation.machines.disk import SimDisk, SimulatedCrash
 from tests.unit.consensus.storage.stored import CLUSTER, NODE, disk_of, files_of, flipped, new_disk
 
-pytestmark = pytest.mark.unit
-
 OLD = Vote(term=1, voted_for=None, first_segment=1, last_segment=1, synced_bytes=40)
 NEW = Vote(term=2, voted_for="n2:7000", first_segment=1, last_segment=3, synced_bytes=4000)
 

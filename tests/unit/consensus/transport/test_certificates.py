@@ -20,8 +20,6 @@ from quorate.consensus.transport.certificates import certificate_end, certified_
 from quorate.consensus.transport.tls_files import TlsFiles
 from quorate.consensus.transport.tls_identity import WARN_EVERY_S, TlsIdentity
 
-pytestmark = pytest.mark.unit
-
 NODE = "10.0.0.1:7000"
 
 

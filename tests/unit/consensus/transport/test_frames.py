@@ -22,8 +22,6 @@ from quorate.consensus.transport.frames import (
     FrameWriter,
 )
 
-pytestmark = pytest.mark.unit
-
 PLAIN = st.recursive(
     st.none()
     | st.booleans()

@@ -33,8 +33,6 @@ from quorate.consensus.transport.log_limiter import (
     LogLimiter,
 )
 
-pytestmark = pytest.mark.unit
-
 OWN = Identity(cluster="c", node="a:1")
 PEER = Identity(cluster="c", node="b:1")
 HELLO = Hello(own=PEER, to="a:1")

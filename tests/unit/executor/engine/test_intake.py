@@ -12,8 +12,6 @@ from quorate.executor.engine.intake import COMMANDS_MAX, HELD_TASKS_MAX, Intake
 from quorate.executor.errors import ExecutorFull, ExecutorStopped
 from quorate.executor.values.task import Lane, Task
 
-pytestmark = pytest.mark.unit
-
 
 def tasks(count: int) -> list[Task]:
     return [Task(seq, seq, 1, "h", b"") for seq in range(count)]

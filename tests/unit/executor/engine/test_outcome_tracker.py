@@ -15,8 +15,6 @@ from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.encoding.payload import encode_value
 from quorate.executor.values.task import Answer, Form, Lane, Outcome, Status, Task
 
-pytestmark = pytest.mark.unit
-
 
 class Books:
     """One ready runner with `count` tasks in it, and the outcomes of them."""

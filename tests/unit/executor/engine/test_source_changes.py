@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pytest
-
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.engine.source_changes import SWEEP_S, SourceChanges
@@ -17,8 +15,6 @@ from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Send, Start
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.values.task import Status, Task
-
-pytestmark = pytest.mark.unit
 
 FIRST = of_modules(("shop",))
 SECOND = replace(FIRST, version="2")

@@ -11,8 +11,6 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Kind, Source, of_modules
 from quorate.executor.values.task import Form
 
-pytestmark = pytest.mark.unit
-
 SHOP, IMAGES = of_modules(("shop",)), Source(name="images", parts=("images",))
 
 

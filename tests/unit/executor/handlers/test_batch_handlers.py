@@ -18,8 +18,6 @@ from quorate.executor.retries import REPEATED, REPEATS_MAX, SHARED, SHARED_MAX, 
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 
-pytestmark = pytest.mark.unit
-
 OTHERS = ["ok"] * (SIZE - 1)
 
 

@@ -16,8 +16,6 @@ from quorate.executor.checks.sql_text import is_duplicate
 from quorate.executor.checks.unknown_answer import WHY_CHARS_MAX, without_secrets
 from quorate.executor.errors import HandlerLoadError
 
-pytestmark = pytest.mark.unit
-
 CONTEXT = Context(key=42, attempt=3, handler="pay")
 EMAIL: dict[str, Any] = {"user": "u", "password": "hush-hush", "domain": "example.com"}
 

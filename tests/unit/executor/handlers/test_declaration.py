@@ -8,8 +8,6 @@ from quorate.executor import CheckTerms, CheckWhen, Guarantee, Handler, HandlerE
 from quorate.executor.errors import FrameError
 from quorate.executor.running.ipc.frames import FRAME_BYTES_MAX, FrameReader, encode_frame
 
-pytestmark = pytest.mark.unit
-
 
 def test_unknown_lane_lists_the_lanes() -> None:
     with pytest.raises(HandlerError, match="cpu-short, cpu-long"):

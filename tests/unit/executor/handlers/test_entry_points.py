@@ -11,8 +11,6 @@ from quorate.executor.errors import HandlerLoadError
 from quorate.executor.handlers.entry_points import entry_points
 from quorate.executor.handlers.source import Source
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def installed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,8 +13,6 @@ from quorate.executor.retries import LATER, OWN, is_shared
 from quorate.executor.running.worker_process.calls import NO_ARGUMENTS, HandlerCall, describe_failure
 from quorate.executor.running.worker_process.reporting.batch_outcomes import failed_call
 
-pytestmark = pytest.mark.unit
-
 POLICY = Retry(max_attempts=3, on={ConnectionError: Retry(max_attempts=50), "Unlucky": None}, never=(ValueError,))
 
 

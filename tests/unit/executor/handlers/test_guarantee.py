@@ -21,8 +21,6 @@ from quorate.executor import (
 from quorate.executor.handlers.registry import registered
 from quorate.executor.testing import check, run
 
-pytestmark = pytest.mark.unit
-
 
 def was_paid(order: str, context: Context) -> bool:
     return order == f"order-{context.key}"

@@ -13,8 +13,6 @@ from quorate.executor.running.languages import java, native
 from quorate.executor.running.languages.declared_options import read_options
 from quorate.executor.running.languages.find_java import find_java, jvm_library
 
-pytestmark = pytest.mark.unit
-
 SOURCES = Path(__file__).parents[4] / "java" / "src" / "main" / "java"
 
 

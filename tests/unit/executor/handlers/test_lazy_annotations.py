@@ -10,8 +10,6 @@ from pathlib import Path
 import msgpack
 import pytest
 
-pytestmark = pytest.mark.unit
-
 PROGRAM = Path(__file__).with_name("lazy_annotations.py")
 
 

@@ -13,8 +13,6 @@ from hypothesis import strategies as st
 
 from quorate.executor.handlers.parameters import describe_parameters, misfit
 
-pytestmark = pytest.mark.unit
-
 
 def plain(to: str) -> None: ...
 def with_context(context: Any, to: str, subject: str = "", *, copy: bool, **more: Any) -> None: ...

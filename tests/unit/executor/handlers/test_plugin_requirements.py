@@ -4,11 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import pytest
-
 from quorate.executor.handlers.plugins.plugin_store import _required
-
-pytestmark = pytest.mark.unit
 
 
 def test_only_quorate_itself_is_left_out(tmp_path: Path) -> None:

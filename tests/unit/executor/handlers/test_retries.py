@@ -25,8 +25,6 @@ from quorate.executor import (
 )
 from quorate.executor.retries import DEATHS, LATER, OWN, ceiling_s, class_names
 
-pytestmark = pytest.mark.unit
-
 
 class Busy(ConnectionError):
     """Of some service."""

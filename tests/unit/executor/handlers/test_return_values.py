@@ -10,8 +10,6 @@ import pytest
 from quorate.executor.handlers import registry
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
 
-pytestmark = pytest.mark.unit
-
 PRELUDE = """
 import functools
 from quorate import handler

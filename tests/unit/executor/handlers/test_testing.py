@@ -19,8 +19,6 @@ import pytest
 from quorate.executor import Context, PayloadError, TimeLimitExceeded, handler
 from quorate.executor.testing import run
 
-pytestmark = pytest.mark.unit
-
 WITHIN_S = 20.0
 
 

@@ -8,8 +8,6 @@ import pytest
 from quorate.executor import PayloadError, decode_arguments, encode_arguments
 from quorate.executor.values.encoding.payload import READ_WHOLE_BYTES, CallShape, call_shape
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture(params=["x", "x" * READ_WHOLE_BYTES], ids=["short", "long"])
 def text(request: pytest.FixtureRequest) -> str:

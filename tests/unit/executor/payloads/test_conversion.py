@@ -26,8 +26,6 @@ from quorate.executor import decode_arguments, decode_value, encode_arguments, e
 from quorate.executor.values.encoding.payload import decode_call
 from quorate.executor.values.encoding.time_zones import join_zones, split_zones
 
-pytestmark = pytest.mark.unit
-
 T = TypeVar("T")
 Sku = NewType("Sku", str)
 NINE = datetime(2026, 12, 22, 9, tzinfo=ZoneInfo("Europe/Berlin"))

@@ -8,8 +8,6 @@ import pytest
 
 from quorate.executor import PAYLOAD_BYTES_MAX, PayloadError, decode_arguments, encode_arguments, encode_value
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("value", "text"),

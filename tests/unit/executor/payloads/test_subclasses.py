@@ -17,8 +17,6 @@ from markupsafe import Markup
 
 from quorate.executor import PayloadError, decode_arguments, decode_value, encode_arguments, encode_value
 
-pytestmark = pytest.mark.unit
-
 
 @dataclass
 class Box:

@@ -24,8 +24,6 @@ from quorate.executor.values.encoding.payload import CallShape, call_shape
 from quorate.executor.values.encoding.time_zones import join_zones
 from tests.chaos.upgrades.versioned_node import unpack_release
 
-pytestmark = pytest.mark.unit
-
 BERLIN = ZoneInfo("Europe/Berlin")
 SUMMER = datetime(2026, 7, 1, 9, tzinfo=BERLIN)
 FIXED = SUMMER.astimezone(timezone(timedelta(hours=2)))

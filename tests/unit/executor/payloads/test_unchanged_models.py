@@ -31,8 +31,6 @@ from quorate.executor.values.encoding.payload import decode_call, model_refusal,
 from quorate.executor.values.encoding.time_zones import encode_zones, join_zones, split_zones, without_repairs
 from tests.property.parsers.damage import wrong_fields
 
-pytestmark = pytest.mark.unit
-
 T = TypeVar("T")
 Cents = Annotated[int, AfterValidator(lambda euros: euros * 100)]
 _numbers = itertools.count()

@@ -14,14 +14,11 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import numpy
-import pytest
 from pydantic import BaseModel
 
 from quorate.executor import PayloadError, decode_value, encode_arguments, encode_value
 from quorate.executor.values.encoding.payload import decode_call
 from quorate.executor.values.typed_values.conversion import convert
-
-pytestmark = pytest.mark.unit
 
 PAGE = Path(__file__).parents[4] / "docs/use/handlers.md"
 

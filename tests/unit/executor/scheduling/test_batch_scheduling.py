@@ -18,8 +18,6 @@ from quorate.executor.values.task import Form, Lane, Level, Limits, Sample
 from tests.unit.executor.scheduling.test_capacity import LONG, capacity, desk_of, surplus, tune
 from tests.unit.executor.scheduling.test_scheduler import Desk, sends
 
-pytestmark = pytest.mark.unit
-
 SIZE, WAIT_S = 100, 2.0
 BULK = Handler(name="bulk", lane=Lane.CPU_LONG, batch=Batch(size=SIZE, wait_s=WAIT_S))
 QUICK = replace(BULK, lane=Lane.IO_SHORT)

@@ -19,8 +19,6 @@ from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Limits, Task
 from tests.unit.executor.scheduling.test_scheduler import Desk
 
-pytestmark = pytest.mark.unit
-
 LONG = Handler(name="long", lane=Lane.CPU_LONG)
 BRIEF = Handler(name="brief")
 NEW = Handler(name="new")

@@ -6,8 +6,6 @@ import pytest
 
 from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S, QUEUE_TASKS_MAX, LaneMean, queue_tasks, room
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.mark.parametrize(
     ("mean_s", "tasks"),

@@ -14,8 +14,6 @@ from quorate.executor.running.system import gauges
 from quorate.executor.running.system.control_groups import ControlGroups
 from quorate.executor.running.system.gauges import Gauges
 
-pytestmark = pytest.mark.unit
-
 MIB = 1 << 20
 HIERARCHIES = (Path("/sys/fs/cgroup/memory"), Path("/sys/fs/cgroup"))  # of cgroup v1, and of v2
 

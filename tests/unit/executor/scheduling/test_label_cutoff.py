@@ -11,8 +11,6 @@ from hypothesis import strategies as st
 from quorate.executor.scheduling.capacity.reserve import reserve
 from quorate.executor.scheduling.labels.cutoff import CUTOFFS_S, Load, delay_s, next_cutoff, slowdown
 
-pytestmark = pytest.mark.unit
-
 
 def exponential(runs_per_s: float, mean_s: float, p95_s: float) -> Load:
     is_long = tuple(p95_s > cutoff_s for cutoff_s in CUTOFFS_S)

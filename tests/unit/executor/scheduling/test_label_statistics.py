@@ -12,8 +12,6 @@ from hypothesis import strategies as st
 from quorate.executor.scheduling.labels.statistics import EDGES_S, Statistics, bucket
 from quorate.executor.values.task import Sample
 
-pytestmark = pytest.mark.unit
-
 walls_s = st.floats(1e-7, 5_000.0)
 samples = st.builds(
     lambda wall_s, share: Sample(

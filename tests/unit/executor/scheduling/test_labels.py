@@ -15,8 +15,6 @@ from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.labels.loop_blocking import LONG_STEP_RUNS, QUICK_RUNS
 from quorate.executor.values.task import Form, Label, Lane, Resource, Sample
 
-pytestmark = pytest.mark.unit
-
 
 def labels_of(*handlers: Handler) -> Labels:
     return Labels({each.name: each for each in handlers})

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from quorate.executor.scheduling.lanes.handler_queue import BATCH_BYTES_MAX, HandlerQueue
 from quorate.executor.scheduling.lanes.lane_queue import AGE_S_MIN, LaneQueue
 from quorate.executor.values.task import Form, Lane, Level, Task
-
-pytestmark = pytest.mark.unit
 
 
 def task(seq: int, *, handler: str = "a", level: int = Level.NORMAL, arguments: bytes = b"") -> Task:

@@ -9,8 +9,6 @@ import pytest
 from quorate.executor.scheduling.capacity.limiter import Limiter
 from tests.lanes.services import SLOTS, FixedPool, Limited, Scheduled, Service
 
-pytestmark = pytest.mark.unit
-
 SEEDS = range(2)
 CAPACITY = 20
 

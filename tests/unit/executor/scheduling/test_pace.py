@@ -14,8 +14,6 @@ from quorate.executor.running.worker_process.reporting.meter import (
 )
 from quorate.executor.values.task import Sample
 
-pytestmark = pytest.mark.unit
-
 
 def sampler_after(runs: int, *, wall_s: float, apart_s: float, run_queue_s: float = 0.0) -> TimingSampler:
     sampler = TimingSampler()

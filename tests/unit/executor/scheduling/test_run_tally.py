@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -10,8 +9,6 @@ from quorate.executor import Sample
 from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.values.histogram import EDGES_S, Histogram
-
-pytestmark = pytest.mark.unit
 
 
 def test_each_measured_run_stands_for_those_since_the_last() -> None:

@@ -20,8 +20,6 @@ from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Limits, Sample, Status, Task
 from tests.lanes.accounting import check_counters
 
-pytestmark = pytest.mark.unit
-
 MIB = 1 << 20
 
 

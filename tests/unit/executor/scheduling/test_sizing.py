@@ -14,8 +14,6 @@ from quorate.executor.scheduling.pools.sizing import THREADS_MAX, THREADS_MIN, S
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Sample, Task
 
-pytestmark = pytest.mark.unit
-
 WEB = Sample(0.0205, 0.0005, 0.02)
 
 

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import itertools
 
-import pytest
-
 from quorate.executor.scheduling.decision_log import DecisionLog
 from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Start
 from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.pools.runner_load import RunnerState
 from quorate.executor.scheduling.pools.staffing import REPLACE_NICED_EVERY_S, Staffing
 from quorate.executor.values.task import Form
-
-pytestmark = pytest.mark.unit
 
 
 def made(slots: int) -> tuple[Pool, Staffing, list[Instruction]]:

@@ -5,10 +5,6 @@ from __future__ import annotations
 import subprocess
 import sys
 
-import pytest
-
-pytestmark = pytest.mark.unit
-
 PROGRAM = """
 import sys, threading, time
 from quorate import handler, testing

@@ -10,8 +10,6 @@ import pytest
 from quorate.executor.running.ipc.frames import FrameReader, Message, encode_frame
 from quorate.executor.running.runners.channel import Channel
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def ends() -> Iterator[tuple[Channel, socket.socket]]:

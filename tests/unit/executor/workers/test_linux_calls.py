@@ -9,8 +9,6 @@ import pytest
 from quorate.executor.running.system.linux_calls import memory_file, pidfd_open
 from quorate.executor.running.worker_process.process_tree import resident_bytes
 
-pytestmark = pytest.mark.unit
-
 MB = 1 << 20
 
 

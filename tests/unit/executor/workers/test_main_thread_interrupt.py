@@ -11,8 +11,6 @@ import pytest
 from quorate.executor import TaskCancelled, TimeLimitExceeded
 from quorate.executor.running.worker_process.forms.main_thread_interrupt import MainThreadInterrupt
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def interrupts() -> Iterator[MainThreadInterrupt]:

@@ -23,8 +23,6 @@ from quorate.executor.running.runners.messages import (
     parse_message,
 )
 
-pytestmark = pytest.mark.unit
-
 SAMPLE = [0.1, 0.1, 0, 0.0, 0.0, 5, 0.0, True]
 ROW = [3, "failed", b"r", "why", "trace", SAMPLE, "printed", [["E"], None, False, b"next", b""]]
 PLAIN = [4, "done", b"r", None, None, None, None, None]

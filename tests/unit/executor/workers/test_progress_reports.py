@@ -7,8 +7,6 @@ import pytest
 from quorate.executor import Context
 from quorate.executor.running.worker_process.reporting.progress_reports import REPORT_EVERY_S, ProgressReports
 
-pytestmark = pytest.mark.unit
-
 
 class Board:
     """Reports with a clock to set and a count of wakes."""

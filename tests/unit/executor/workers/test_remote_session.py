@@ -12,8 +12,6 @@ from quorate.executor.running.remote_workers.remote_session import (
     SessionState,
 )
 
-pytestmark = pytest.mark.unit
-
 
 @pytest.fixture
 def session() -> RemoteSession:

@@ -6,16 +6,12 @@ import socket
 import threading
 from typing import Any
 
-import pytest
-
 from quorate.executor.errors import TaskCancelled
 from quorate.executor.running.ipc.frames import FrameReader
 from quorate.executor.running.worker_process.reporting.failure_reports import FailureReports
 from quorate.executor.running.worker_process.reporting.output import Output
 from quorate.executor.running.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.values.task import Status
-
-pytestmark = pytest.mark.unit
 
 
 def read_all(end: socket.socket) -> list[list[Any]]:

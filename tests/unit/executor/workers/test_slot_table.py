@@ -12,8 +12,6 @@ import pytest
 
 from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S, SLOTS_MAX, TABLE_BYTES, SlotTable
 
-pytestmark = pytest.mark.unit
-
 NOW = 1000.0
 
 

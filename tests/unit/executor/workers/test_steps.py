@@ -8,14 +8,10 @@ from collections.abc import Coroutine
 from types import SimpleNamespace
 from typing import Any, cast
 
-import pytest
-
 from quorate.executor.running.worker_process.fork_guard import ForkGuard
 from quorate.executor.running.worker_process.forms.steps import MeasuredCoroutine
 from quorate.executor.running.worker_process.reporting.thread_clocks import Clocks, ThreadClocks
 from tests.timing import assert_fast_once
-
-pytestmark = pytest.mark.unit
 
 LOST_S = 0.02
 WAIT_S = 0.01

@@ -9,8 +9,6 @@ from quorate.executor import Status
 from quorate.executor.engine import owner_thread
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
 
-pytestmark = pytest.mark.unit
-
 MODULE = """
 import os, threading
 from quorate.executor import handler, on_worker_stop

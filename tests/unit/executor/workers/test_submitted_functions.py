@@ -5,11 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
 from quorate.executor.running.worker_process.submitted_functions import SubmittedFunctions
-
-pytestmark = pytest.mark.unit
 
 
 def test_no_thread_meets_a_script_that_another_one_is_still_executing(tmp_path: Path) -> None:

@@ -16,8 +16,6 @@ from quorate.executor.running.remote_workers.wire import (
 from quorate.executor.running.runners.messages import TasksDone, TasksEnded, TasksRecalled, parse_message
 from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX, lost_value
 
-pytestmark = pytest.mark.unit
-
 
 def test_a_declaration_survives_the_way() -> None:
     handler = Handler(

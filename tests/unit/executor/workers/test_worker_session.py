@@ -16,8 +16,6 @@ from quorate.executor.running.remote_workers.wire import (
 )
 from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
 
-pytestmark = pytest.mark.unit
-
 EPOCH_S = 1_700_000_000.0  # Unix time at 0
 
 
