@@ -1,4 +1,4 @@
-"""Shared fixtures (brokers and topic names), the isolation and timeouts of tests, and the rule that CI skips nothing.
+"""Shared fixtures (brokers, clusters and topics), the isolation and timeouts of tests, and the rule that CI skips nothing.
 
 A test calls `pytest.skip` if the machine lacks something that it needs. With QUORATE_REQUIRE_ALL=1, every skipped test or
 module fails instead. $QUORATE_KAFKA names a running broker to use instead of starting one.
@@ -22,6 +22,7 @@ import pytest
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 from tests import cpu_shares, durations, hypothesis_profiles, shared_broker, waiting
+from tests.clusters import Clusters
 
 pytest_plugins = ["tests.kinds"]
 
@@ -138,7 +139,21 @@ def broker(kafka_parts: None, tmp_path: Path) -> Iterator[DevBroker]:
         own.start()
         yield own
     finally:
-        own.stop()
+        own.kill()
+
+
+@pytest.fixture
+def clusters(kafka: str, tmp_path: Path) -> Iterator[Clusters]:
+    """Yield a factory of clusters for this test alone."""
+    with Clusters(tmp_path, kafka) as factory:
+        yield factory
+
+
+@pytest.fixture(scope="module")
+def module_clusters(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
+    """Yield a factory of clusters that the tests of a module share."""
+    with Clusters(tmp_path_factory.mktemp("shared"), kafka) as factory:
+        yield factory
 
 
 @pytest.fixture

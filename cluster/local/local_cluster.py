@@ -423,19 +423,18 @@ class LocalCluster:
         inherited = without_kafka if state["own_broker"] else os.environ
         # These are environment variables because a node of an earlier release would reject flags that it does not know.
         local = {"QUORATE_NO_ROLLBACK": "1", "QUORATE_API": ",".join(peer["api"] for peer in state["nodes"])}
-        with (folder / "node.log").open("ab") as log:
-            child = subprocess.Popen(
-                node_command(state, node, self._take_over_topics),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=state["cwd"],
-                env={**inherited, **local, **self._environment(node["name"])},
-                start_new_session=True,
-            )
+        command = node_command(state, node, self._take_over_topics)
+        environment = {**inherited, **local, **self._environment(node["name"])}
+        child = self._spawn(command, state["cwd"], environment, folder / "node.log")
         self._children.append(child)
         node["pid"] = child.pid
         node["create_time"] = psutil.Process(child.pid).create_time()
+
+    def _spawn(self, command: list[str], cwd: str, env: Mapping[str, str], log: Path) -> subprocess.Popen[bytes]:
+        with log.open("ab") as file:
+            return subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, cwd=cwd, env=env, start_new_session=True
+            )
 
     def _await_ready(self, state: dict[str, Any], deadline: float) -> None:
         addresses = [node["api"] for node in state["nodes"]]
