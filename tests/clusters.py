@@ -121,8 +121,7 @@ class Clusters(ExitStack):
     def plan(self, nodes=1, handlers=(), *, name="cluster", kafka=None, prefix=None, **options) -> Cluster:
         """Return a cluster that is not started yet, in the subfolder `name`. The options are those of `Cluster`."""
         prefix = prefix or shared_broker.unique_prefix()
-        if kafka is None:
-            kafka = self.kafka
+        if (kafka := kafka or self.kafka) == self.kafka:
             self.callback(shared_broker.delete_topics, kafka, prefix)
         cluster = Cluster(self.folder / name, nodes, handlers, kafka=kafka, prefix=prefix, **options)
         self.callback(cluster.close)

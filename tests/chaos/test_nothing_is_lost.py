@@ -6,7 +6,7 @@ import os
 import select
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -16,12 +16,12 @@ from quorate.cluster.kafka.consuming.whole_topics import whole_topics_consumer
 from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.audit import audit_tasks
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.log.topics import dead_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import NodeView
+from tests.clusters import Cluster, Clusters
 from tests.waiting import leader_of
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -65,26 +65,17 @@ def pass_gate(gates, file, context):
 
 @pytest.fixture
 def start_cluster(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topic_prefix: str
-) -> Iterator[Callable[[str], tuple[LocalCluster, Client]]]:
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, topic_prefix: str, clusters: Clusters
+) -> Callable[[str], tuple[Cluster, Client]]:
     """Starts three nodes with the handlers above on the given broker."""
     (tmp_path / "noted.py").write_text(HANDLERS)
     monkeypatch.chdir(tmp_path)
-    cluster: LocalCluster | None = None
-    client: Client | None = None
 
-    def start(kafka: str) -> tuple[LocalCluster, Client]:
-        nonlocal cluster, client
-        cluster = LocalCluster(tmp_path / "c", handlers=("noted",), kafka=kafka, prefix=topic_prefix)
-        nodes = cluster.up()["nodes"]
-        client = Client(",".join(node["api"] for node in nodes), timeout_s=20)
-        return cluster, client
+    def start(kafka: str) -> tuple[Cluster, Client]:
+        cluster = clusters.start(3, ["noted"], kafka=kafka, prefix=topic_prefix)
+        return cluster, cluster.connect(timeout_s=20)
 
-    yield start
-    if client is not None:
-        client.close()
-    if cluster is not None:
-        cluster.down()
+    return start
 
 
 class Gates:
@@ -127,7 +118,7 @@ def lines(file: Path) -> list[int]:
 
 
 def test_the_leader_is_killed_under_load_and_nothing_is_lost(
-    start_cluster: Callable[[str], tuple[LocalCluster, Client]], kafka: str, tmp_path: Path, topic_prefix: str
+    start_cluster: Callable[[str], tuple[Cluster, Client]], kafka: str, tmp_path: Path, topic_prefix: str
 ) -> None:
     cluster, client = start_cluster(kafka)
     effects = tmp_path / "effects"
@@ -161,7 +152,7 @@ def waiting_tasks(view: NodeView) -> int:
 
 
 def test_a_worker_killed_in_mid_task_costs_only_a_second_run(
-    start_cluster: Callable[[str], tuple[LocalCluster, Client]], kafka: str, tmp_path: Path
+    start_cluster: Callable[[str], tuple[Cluster, Client]], kafka: str, tmp_path: Path
 ) -> None:
     _, client = start_cluster(kafka)
     marker, told, effects = tmp_path / "marker", tmp_path / "told", tmp_path / "effects"
@@ -178,7 +169,7 @@ def test_a_worker_killed_in_mid_task_costs_only_a_second_run(
 
 
 def test_without_a_majority_submits_fail_clearly_and_all_resumes_when_a_node_returns(
-    start_cluster: Callable[[str], tuple[LocalCluster, Client]], kafka: str, tmp_path: Path
+    start_cluster: Callable[[str], tuple[Cluster, Client]], kafka: str, tmp_path: Path
 ) -> None:
     cluster, client = start_cluster(kafka)
     effects = tmp_path / "effects"
@@ -196,7 +187,7 @@ def test_without_a_majority_submits_fail_clearly_and_all_resumes_when_a_node_ret
 
 
 def test_a_record_that_is_no_task_goes_to_dead_and_other_work_goes_on(
-    start_cluster: Callable[[str], tuple[LocalCluster, Client]], kafka: str, tmp_path: Path, topic_prefix: str
+    start_cluster: Callable[[str], tuple[Cluster, Client]], kafka: str, tmp_path: Path, topic_prefix: str
 ) -> None:
     _, client = start_cluster(kafka)
     producer = TaskProducer(kafka, acks="all", name="test")

@@ -9,15 +9,13 @@ from quorate.cluster.chaos.load.submitter import Submitter
 from quorate.cluster.chaos.run import RunConfig, _inject_faults
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 
-def test_only_a_node_that_had_a_memory_limit_is_restarted(kafka, topic_prefix, tmp_path):
+def test_only_a_node_that_had_a_memory_limit_is_restarted(clusters):
     """In seed 70173, the node died two faults later, while a rolling restart was waiting for it."""
-    cluster = LocalCluster(tmp_path, 1, kafka=kafka, prefix=topic_prefix)
-    cluster.up()
+    cluster = clusters.start(1)
     sandbox = Sandbox(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
     try:
         sandbox.limit_memory("node1")
@@ -30,15 +28,13 @@ def test_only_a_node_that_had_a_memory_limit_is_restarted(kafka, topic_prefix, t
         assert sandbox.await_ready(time.monotonic()) == ["node1 (no answer)"]
     finally:
         sandbox.close()
-        cluster.down()
 
 
-def test_faults_stop_when_maintenance_leaves_the_wrong_members(kafka, topic_prefix, tmp_path):
+def test_faults_stop_when_maintenance_leaves_the_wrong_members(tmp_path, clusters):
     """Seed 985417 continued with a group of one node, and wiped its disk."""
     orders = (RunConfig(seed=seed, length_s=15.0, only=("kill a worker",)) for seed in range(100))
     run_config = next(one for one in orders if one.plan()[0].maintenance is Maintenance.MEMBERS and len(one.plan()) > 1)
-    cluster = LocalCluster(tmp_path, 3, kafka=kafka, prefix=topic_prefix, workers=1)
-    cluster.up()
+    cluster = clusters.start(3)
     sandbox = Sandbox(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
     try:
         with Client(sandbox.addresses, timeout_s=60) as client:
@@ -49,4 +45,3 @@ def test_faults_stop_when_maintenance_leaves_the_wrong_members(kafka, topic_pref
         assert "the members are" in struck.trouble
     finally:
         sandbox.close()
-        cluster.down()

@@ -1,7 +1,6 @@
 """The tenant, the priority and the last attempt reach the handler, on a node and in the in-memory cluster."""
 
-from quorate import Client, Retry, RetryLater, handler
-from quorate.cluster.local.local_cluster import LocalCluster
+from quorate import Retry, RetryLater, handler
 from quorate.testing import MemoryClient, run
 
 
@@ -34,16 +33,11 @@ def describe(client):
     return client.options(tenant="acme", priority="low").submit(until_last_attempt).result(60)
 
 
-def test_on_a_node(kafka, topic_prefix, tmp_path):
-    cluster = LocalCluster(
-        tmp_path, 1, ("tests.contracts.runs.test_context_on_nodes",), kafka=kafka, prefix=topic_prefix
-    )
-    try:
-        with Client(cluster.up()["nodes"][0]["api"]) as client:
-            assert describe(client) == ["acme", "low", 4]
-            assert last_attempts(client) == [False, True, True]
-    finally:
-        cluster.down()
+def test_on_a_node(clusters):
+    cluster = clusters.start(1, ("tests.contracts.runs.test_context_on_nodes",))
+    client = cluster.client
+    assert describe(client) == ["acme", "low", 4]
+    assert last_attempts(client) == [False, True, True]
 
 
 def test_in_memory():

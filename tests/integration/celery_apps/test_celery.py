@@ -13,10 +13,9 @@ from typer.testing import CliRunner
 from quorate import TaskState
 from quorate.celery import AsyncResult, SoftTimeLimitExceeded, TaskRevokedError, chord
 from quorate.cluster.cli.main import app as commands
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Cluster, Clusters
 from tests.integration.celery_apps import celery_flows as flows
 from tests.integration.celery_apps import celery_shop as shop
-from tests.shared_broker import new_prefix
 from tests.timing import first_undisturbed
 from tests.waiting import until
 
@@ -26,30 +25,26 @@ WITHIN_S = 60.0
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[LocalCluster]:
-    made = LocalCluster(
-        tmp_path_factory.mktemp("celery"), 3, (shop.__name__, flows.__name__), kafka=kafka, prefix=new_prefix()
-    )
+def cluster(module_clusters: Clusters) -> Iterator[Cluster]:
+    made = module_clusters.start(3, (shop.__name__, flows.__name__))
     try:
-        nodes = made.up()["nodes"]
-        shop.app.conf.broker_url = flows.app.conf.broker_url = "quorate://" + ",".join(node["api"] for node in nodes)
+        shop.app.conf.broker_url = flows.app.conf.broker_url = "quorate://" + made.addresses
         shop.app.set_current()
         yield made
     finally:
         for app in (shop.app, flows.app):
             app.close()
             app.conf.broker_url = None
-        made.down()
 
 
-def test_get_returns_the_task_result(cluster: LocalCluster) -> None:
+def test_get_returns_the_task_result(cluster: Cluster) -> None:
     result = shop.add.delay(2, b=3)
     assert result.get(timeout=WITHIN_S) == 5
     assert (AsyncResult(result.id).state, AsyncResult(result.id).result) == ("SUCCESS", 5)
     assert shop.mail.delay("welcome", context={"name": "ann"}).get(WITHIN_S) == ["welcome", {"name": "ann"}, 0]
 
 
-def test_the_command_line_accepts_a_task_id(cluster: LocalCluster) -> None:
+def test_the_command_line_accepts_a_task_id(cluster: Cluster) -> None:
     result = shop.add.delay(20, 22)
     assert result.get(WITHIN_S) == 42
     api = shop.app.conf.broker_url.removeprefix("quorate://")
@@ -57,14 +52,14 @@ def test_the_command_line_accepts_a_task_id(cluster: LocalCluster) -> None:
     assert answer.output.split() == [str(int(result.id)), "done"]
 
 
-def test_a_task_retries_itself_under_its_id(cluster: LocalCluster) -> None:
+def test_a_task_retries_itself_under_its_id(cluster: Cluster) -> None:
     result = shop.charge.delay(7, 2)
     assert result.get(WITHIN_S) == [result.id, 2]
     with pytest.raises(ConnectionError, match=r"^the bank is closed$"):
         shop.charge.delay(7, 9).get(WITHIN_S)
 
 
-def test_a_chord_waits_for_the_replacement_of_a_task(cluster: LocalCluster) -> None:
+def test_a_chord_waits_for_the_replacement_of_a_task(cluster: Cluster) -> None:
     replacement = flows.plus.s(1, 2).set(countdown=0.3) | flows.doubled.s()
     assert chord([flows.same.s(1), flows.becomes.s(replacement)], flows.same.s()).delay().get(WITHIN_S) == [1, 6]
     errback = flows.note_failure.s()
@@ -75,13 +70,13 @@ def test_a_chord_waits_for_the_replacement_of_a_task(cluster: LocalCluster) -> N
     assert reported.get(WITHIN_S) == [result.parent.id, "KeyError('broken')"]
 
 
-def test_autoretry_for_retries_up_to_max_retries(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_autoretry_for_retries_up_to_max_retries(cluster: Cluster, tmp_path: Path) -> None:
     assert shop.flaky.delay(str(tmp_path), 3).get(WITHIN_S) == 3
     with pytest.raises(shop.ShopError, match=r"^run 6$"):
         shop.flaky.delay(str(tmp_path), 9).get(WITHIN_S)
 
 
-def test_countdown_delays_a_task_and_expires_revokes_it(cluster: LocalCluster) -> None:
+def test_countdown_delays_a_task_and_expires_revokes_it(cluster: Cluster) -> None:
     began = time.time()
     late = shop.add.apply_async((1,), countdown=1.5)
     never = shop.add.apply_async((1,), countdown=0.5, expires=0.4)
@@ -92,7 +87,7 @@ def test_countdown_delays_a_task_and_expires_revokes_it(cluster: LocalCluster) -
         never.get(WITHIN_S)
 
 
-def test_a_running_task_reports_progress_and_can_be_terminated(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_running_task_reports_progress_and_can_be_terminated(cluster: Cluster, tmp_path: Path) -> None:
     result, other = shop.slow.delay(str(tmp_path / "end")), shop.slow.delay(str(tmp_path / "never"))
     told = {"current": 3, "total": 10, "what": "rows"}
     until(lambda: result.state == "PROGRESS" and result.info == told, "the state that the task tells")
@@ -106,7 +101,7 @@ def test_a_running_task_reports_progress_and_can_be_terminated(cluster: LocalClu
         other.get(WITHIN_S)
 
 
-def test_inspect_lists_nodes_and_their_tasks(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_inspect_lists_nodes_and_their_tasks(cluster: Cluster, tmp_path: Path) -> None:
     inspect = shop.app.control.inspect(timeout=1)
     names = sorted(f"celery@{node.name}" for node in shop.app.client.nodes())
     assert (len(names), sorted(inspect.ping() or ())) == (3, names)
@@ -135,7 +130,7 @@ def test_inspect_lists_nodes_and_their_tasks(cluster: LocalCluster, tmp_path: Pa
     shop.app.control.revoke([later.id, *rare])
 
 
-def test_positional_arguments_of_revoke_and_inspect_are_those_of_celery(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_positional_arguments_of_revoke_and_inspect_are_those_of_celery(cluster: Cluster, tmp_path: Path) -> None:
     control = shop.app.control
     assert len(control.inspect(None, 1.0).ping() or {}) == len(control.ping()) > 0
     assert control.inspect(None, "other@*").ping() is None  # the pattern, as version 0.3 took it
@@ -148,7 +143,7 @@ def test_positional_arguments_of_revoke_and_inspect_are_those_of_celery(cluster:
 
 
 @pytest.mark.parametrize("arguments", [(None, True), (True,)], ids=["Celery", "version 0.3"])
-def test_terminate_can_be_passed_by_position(cluster: LocalCluster, tmp_path: Path, arguments: tuple[Any, ...]) -> None:
+def test_terminate_can_be_passed_by_position(cluster: Cluster, tmp_path: Path, arguments: tuple[Any, ...]) -> None:
     running = shop.once.delay(str(tmp_path))
     until(lambda: (tmp_path / "runs").exists(), "it runs")
     shop.app.control.revoke(running.id, *arguments)
@@ -157,7 +152,7 @@ def test_terminate_can_be_passed_by_position(cluster: LocalCluster, tmp_path: Pa
 
 @pytest.mark.parametrize(("task", "state", "runs"), [(shop.once, "FAILURE", 1), (shop.late, "SUCCESS", 2)])
 def test_a_task_reruns_after_its_node_dies_only_with_acks_late(
-    cluster: LocalCluster, tmp_path: Path, task: Any, state: str, runs: int
+    cluster: Cluster, tmp_path: Path, task: Any, state: str, runs: int
 ) -> None:
     result = task.delay(str(tmp_path))
     until(lambda: result.handle.status().node is not None, "it runs")
@@ -172,13 +167,13 @@ def test_a_task_reruns_after_its_node_dies_only_with_acks_late(
         cluster.start_node(node)
 
 
-def test_a_time_limit_can_be_caught(cluster: LocalCluster) -> None:
+def test_a_time_limit_can_be_caught(cluster: Cluster) -> None:
     # On a busy machine, the limit can expire before the task is ready to catch it.
     first_undisturbed(lambda: shop.too_long.delay().get(WITHIN_S, propagate=False), lambda value: value == "tidied up")
     assert SoftTimeLimitExceeded.__name__ == "TimeLimitExceeded"
 
 
-def test_schedules_fire(cluster: LocalCluster) -> None:
+def test_schedules_fire(cluster: Cluster) -> None:
     assert shop.app.sync_schedules().changed == ["celery:celery_shop:every second", "celery:celery_shop:nightly"]
     calls = shop.app.client.schedules
     until(lambda: calls.list("celery:celery_shop:every second")[0].last_key > 0, "a schedule fires")

@@ -9,9 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.local.cluster_file import read_state
-from quorate.cluster.local.local_cluster import LocalCluster
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 
@@ -36,22 +34,7 @@ def test_the_cluster_follows_the_rows_and_reports_each_invalid_one_once(tmp_path
     assert "backend_cleanup" not in log
 
 
-def test_admin_edits_and_worker_signals_take_effect_on_a_node(tmp_path: Path, kafka: str) -> None:
+def test_admin_edits_and_worker_signals_take_effect_on_a_node(tmp_path: Path, clusters: Clusters) -> None:
     run("create_tables", tmp_path)
-
-    def api() -> str:
-        return str(read_state(tmp_path / "cluster")["nodes"][0]["api"])
-
-    cluster = LocalCluster(
-        tmp_path / "cluster",
-        1,
-        (f"{SITE}.celery",),
-        kafka=kafka,
-        prefix=new_prefix(),
-        environment=lambda _: environment(tmp_path) | {"QUORATE_API": api()},
-    )
-    try:
-        cluster.up()
-        run("real_cluster", tmp_path, QUORATE_API=api())
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, (f"{SITE}.celery",), env=environment(tmp_path))
+    run("real_cluster", tmp_path, QUORATE_API=cluster.addresses)

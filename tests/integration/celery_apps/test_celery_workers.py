@@ -8,11 +8,9 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.local.cluster_file import read_state
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import in_memory
+from tests.clusters import Clusters
 from tests.integration.celery_apps.celery_scenarios import NEED_A_NODE, SCENARIOS, celery_worker, write_module
-from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:update_state"), pytest.mark.slow]
 
@@ -29,26 +27,14 @@ def under_quorate(tmp_path_factory: pytest.TempPathFactory) -> Any:
 
 
 @pytest.fixture(scope="module")
-def on_a_node(under_quorate: Any, tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Any]:
-    folder = tmp_path_factory.mktemp("node")
-    cluster = LocalCluster(
-        folder,
-        1,
-        (under_quorate.__name__,),
-        kafka=kafka,
-        prefix=new_prefix(),
-        environment=lambda _: {"QUORATE_API": read_state(folder)["nodes"][0]["api"]},  # tasks submit tasks
+def on_a_node(under_quorate: Any, module_clusters: Clusters) -> Iterator[Any]:
+    path = {"PYTHONPATH": str(Path(under_quorate.__file__).parent)}
+    under_quorate.app.conf.broker_url = (
+        f"quorate://{module_clusters.start(1, [under_quorate.__name__], env=path).addresses}"
     )
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("PYTHONPATH", str(Path(under_quorate.__file__).parent), prepend=":")
-        try:
-            (node,) = cluster.up()["nodes"]
-            under_quorate.app.conf.broker_url = f"quorate://{node['api']}"
-            yield under_quorate
-        finally:
-            under_quorate.app.close()
-            under_quorate.app.conf.broker_url = None
-            cluster.down()
+    yield under_quorate
+    under_quorate.app.close()
+    under_quorate.app.conf.broker_url = None
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

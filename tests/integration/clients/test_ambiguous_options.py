@@ -5,15 +5,14 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 import warnings
-from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from quorate import AmbiguousOptionWarning, AsyncClient, Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
+from tests.clusters import Clusters
 
 SOURCE = """
 import warnings
@@ -32,14 +31,11 @@ def remote_parent():
 
 
 @pytest.fixture
-def api(kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+def api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters) -> str:
     (tmp_path / "remote_renderer.py").write_text(SOURCE)
     monkeypatch.chdir(tmp_path)
-    cluster = LocalCluster(tmp_path / "cluster", 1, ("remote_renderer",), kafka=kafka, prefix=topic_prefix)
-    try:
-        yield cluster.up()["nodes"][0]["api"]
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, ("remote_renderer",))
+    return cluster.addresses
 
 
 def test_every_kind_of_caller_is_warned(api: str, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

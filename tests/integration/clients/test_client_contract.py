@@ -34,13 +34,12 @@ from quorate import (
     new_task,
 )
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import RunView
 from quorate.testing import AsyncMemoryClient, MemoryClient
+from tests.clusters import Clusters
 from tests.integration.clients import contract_handlers
 from tests.integration.clients.contract_handlers import Doubled, Price, noted
 from tests.secured_kafka import SecuredKafka, write_properties
-from tests.shared_broker import new_prefix
 
 pytestmark = pytest.mark.timeout(240)  # the first test of a Kafka version downloads it
 
@@ -50,17 +49,16 @@ WITHIN_S = 30.0
 class OnCluster:
     """A one-node cluster. `kafka` is the broker's address, or the client properties of a secured broker."""
 
-    def __init__(self, folder: Path, kafka: str | Mapping[str, str]) -> None:
+    def __init__(self, clusters: Clusters, folder: Path, kafka: str | Mapping[str, str]) -> None:
         config = None
         if not isinstance(kafka, str):
             config = folder / "kafka.properties"
             write_properties(config, kafka)
             kafka = kafka["bootstrap.servers"]
-        self._cluster = LocalCluster(
-            folder / "cluster", 1, (contract_handlers.__name__,), kafka=kafka, kafka_config=config, prefix=new_prefix()
+        self._cluster = clusters.start(
+            1, [contract_handlers.__name__], name=folder.name, kafka=kafka, kafka_config=config
         )
-        self._address = self._cluster.up()["nodes"][0]["api"]
-        self.client = Client(self._address, timeout_s=WITHIN_S)
+        self._address, self.client = self._cluster.addresses, self._cluster.client
 
     def async_client(self) -> AsyncClient:
         return AsyncClient(self._address, timeout_s=WITHIN_S)
@@ -76,8 +74,7 @@ class OnCluster:
         time.sleep(min(seconds, 0.05))
 
     def close(self) -> None:
-        self.client.close()
-        self._cluster.down()
+        self._cluster.close()
 
 
 class InMemory:
@@ -145,7 +142,7 @@ def world(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         made: World = InMemory()
     else:
         kafka = request.getfixturevalue(request.param if request.param.startswith("kafka_") else "kafka")
-        made = OnCluster(tmp_path_factory.mktemp("contract"), kafka)
+        made = OnCluster(request.getfixturevalue("module_clusters"), tmp_path_factory.mktemp("contract"), kafka)
     yield made
     made.close()
 

@@ -7,8 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate import Client
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Clusters
 from tests.integration.clients import fan_out_handlers
 from tests.waiting import until
 
@@ -22,26 +21,22 @@ def lines(path: Path) -> list[str]:
     return path.read_text().split("\n")[:-1] if path.exists() else []
 
 
-def test_a_restarted_parent_collects_the_results_of_its_first_parts(
-    kafka: str, topic_prefix: str, tmp_path: Path
-) -> None:
-    cluster = LocalCluster(tmp_path / "cluster", 1, (fan_out_handlers.__name__,), kafka=kafka, prefix=topic_prefix)
-    try:
-        with Client(cluster.up()["nodes"][0]["api"], timeout_s=WITHIN_S) as client:
-            # Given a parent with some finished parts and many queued ones
-            client.set_limit("rate:fan_out_part", 600)
-            whole = client.submit("fan_out_whole", str(tmp_path), PARTS)
-            until(lambda: lines(tmp_path / "attempts"), "the parts are submitted", WITHIN_S)
-            keys = json.loads(lines(tmp_path / "attempts")[0])
-            until(lambda: client.group(keys).progress().done, "a part has finished", WITHIN_S)
-            # When
-            cluster.kill("node1")
-            cluster.start_node("node1")
-            client.clear_limit("rate:fan_out_part")
-            # Then
-            assert whole.result(WITHIN_S) == sum(range(PARTS))
-    finally:
-        cluster.down()
+def test_a_restarted_parent_collects_the_results_of_its_first_parts(tmp_path: Path, clusters: Clusters) -> None:
+    cluster = clusters.start(1, (fan_out_handlers.__name__,))
+    client = cluster.client
+    # Given a parent with some finished parts and many queued ones
+    client.set_limit("rate:fan_out_part", 600)
+    whole = client.submit("fan_out_whole", str(tmp_path), PARTS)
+    until(lambda: lines(tmp_path / "attempts"), "the parts are submitted", WITHIN_S)
+    keys = json.loads(lines(tmp_path / "attempts")[0])
+    until(lambda: client.group(keys).progress().done, "a part has finished", WITHIN_S)
+    # When
+    cluster.kill("node1")
+    cluster.start_node("node1")
+    client.clear_limit("rate:fan_out_part")
+    # Then
+    assert whole.result(WITHIN_S) == sum(range(PARTS))
+    cluster.down()
     _, *later_attempts = map(json.loads, lines(tmp_path / "attempts"))
     assert {tuple(attempt) for attempt in later_attempts} == {tuple(keys)}
     assert set(map(int, lines(tmp_path / "parts"))) == set(keys)

@@ -8,36 +8,26 @@ from pathlib import Path
 
 import pytest
 
-from quorate import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.submitting.call_check import module_mismatch_warning
+from tests.clusters import Clusters
 
 SOURCE = "from quorate import handler\n@handler\ndef same_name_send(): return __name__\n"
 
 
-def test_the_caller_is_warned(kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_caller_is_warned(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters) -> None:
     for name in ("same_name_mails", "same_name_sms"):
         (tmp_path / f"{name}.py").write_text(SOURCE)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", [str(tmp_path), *sys.path])
     send = importlib.import_module("same_name_sms").same_name_send
-    cluster = LocalCluster(tmp_path / "cluster", 1, ("same_name_mails",), kafka=kafka, prefix=topic_prefix)
-    try:
-        with Client(cluster.up()["nodes"][0]["api"]) as client:
-            assert client.submit("same_name_send").result(30) == "same_name_mails"  # a warning would be an error here
-            for submit in (
-                client.submit,
-                client.options(priority="high").submit,
-                lambda one: client.submit_many(one, [()]),
-            ):
-                with pytest.warns(
-                    RuntimeWarning, match="from module same_name_sms was submitted.* from same_name_mails"
-                ):
-                    submit(send)
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, ("same_name_mails",))
+    client = cluster.client
+    assert client.submit("same_name_send").result(30) == "same_name_mails"  # a warning would be an error here
+    for submit in (client.submit, client.options(priority="high").submit, lambda one: client.submit_many(one, [()])):
+        with pytest.warns(RuntimeWarning, match="from module same_name_sms was submitted.* from same_name_mails"):
+            submit(send)
 
 
 @pytest.mark.parametrize(

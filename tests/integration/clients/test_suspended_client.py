@@ -10,7 +10,6 @@ import psutil
 import pytest
 
 from quorate import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.server.api_server import THREADS
 from tests.waiting import until
 
@@ -39,22 +38,19 @@ os.kill(os.getpid(), signal.SIGSTOP)
 """
 
 
-def test_other_clients_are_served_beside_a_suspended_one(kafka, topic_prefix, tmp_path, monkeypatch):
+def test_other_clients_are_served_beside_a_suspended_one(tmp_path, monkeypatch, clusters):
     (tmp_path / "large_results.py").write_text(HANDLERS)
     monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
-    cluster = LocalCluster(tmp_path / "cluster", 1, ("large_results",), kafka=kafka, prefix=topic_prefix)
-    try:
-        [node] = cluster.up()["nodes"]
-        with Client(node["api"]) as client, Client(node["api"], timeout_s=12) as impatient:  # keepalive takes 20 s
-            task = client.submit("report", str(gate := Path(tmp_path, "gate")))
-            command = [sys.executable, "-c", WAITING_CLIENT, node["api"], str(task.key), str(6 * THREADS)]
-            with subprocess.Popen(command) as waiting:
-                try:
-                    until(lambda: psutil.Process(waiting.pid).status() == psutil.STATUS_STOPPED, "it is suspended")
-                    gate.touch()
-                    assert len(impatient.result(task.key, 12)) == 300_000
-                    assert all(impatient.status(task.key).key == task.key for _ in range(20))
-                finally:
-                    waiting.send_signal(signal.SIGKILL)
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, ("large_results",))
+    [node] = cluster.nodes
+    with Client(node["api"]) as client, Client(node["api"], timeout_s=12) as impatient:  # keepalive takes 20 s
+        task = client.submit("report", str(gate := Path(tmp_path, "gate")))
+        command = [sys.executable, "-c", WAITING_CLIENT, node["api"], str(task.key), str(6 * THREADS)]
+        with subprocess.Popen(command) as waiting:
+            try:
+                until(lambda: psutil.Process(waiting.pid).status() == psutil.STATUS_STOPPED, "it is suspended")
+                gate.touch()
+                assert len(impatient.result(task.key, 12)) == 300_000
+                assert all(impatient.status(task.key).key == task.key for _ in range(20))
+            finally:
+                waiting.send_signal(signal.SIGKILL)

@@ -9,9 +9,7 @@ from typing import Any
 import pytest
 from opentelemetry.sdk.trace import TracerProvider
 
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -19,20 +17,20 @@ HANDLERS = ("in_a_process", "in_a_thread", "in_a_loop", "at_the_second_attempt")
 WITHIN_S = 40.0
 
 
-def test_a_run_continues_the_trace_of_its_submit(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_run_continues_the_trace_of_its_submit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
+) -> None:
     folder = tmp_path / "spans"
     folder.mkdir()
     monkeypatch.setenv("SPANS", str(folder))
     module = "tests.integration.clients.traced_handlers"
-    cluster = LocalCluster(tmp_path / "cluster", 1, (module,), kafka=kafka, prefix=new_prefix())
-    try:
-        with Client(cluster.up()["nodes"][0]["api"]) as client:
-            with TracerProvider().get_tracer("of the user").start_as_current_span("request") as request:
-                traced = [client.submit(name) for name in HANDLERS]
-            plain = client.submit("in_a_process")
-            assert [one.result(WITHIN_S) for one in (*traced, plain)] == ["process", "threads", "loop", 2, "process"]
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, (module,))
+    client = cluster.client
+    with TracerProvider().get_tracer("of the user").start_as_current_span("request") as request:
+        traced = [client.submit(name) for name in HANDLERS]
+    plain = client.submit("in_a_process")
+    assert [one.result(WITHIN_S) for one in (*traced, plain)] == ["process", "threads", "loop", 2, "process"]
+    cluster.down()
     trace_id = f"0x{request.get_span_context().trace_id:032x}"
     spans = [json.loads(line) for file in folder.iterdir() for line in file.read_text().splitlines()]
     runs = {name: [span for span in spans if span["name"] == f"run {name}"] for name in HANDLERS}

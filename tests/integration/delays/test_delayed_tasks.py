@@ -4,25 +4,22 @@ from __future__ import annotations
 
 import time
 from collections import defaultdict
-from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.client import Client, TaskHandle
+from quorate.cluster.client.client import TaskHandle
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused, TaskDead
 from quorate.cluster.values.log.delay_tiers import NEAR_S
 from quorate.cluster.values.log.topics import delay_group, delay_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
+from tests.clusters import Clusters
 from tests.integration.limits.test_steering import await_limit
-from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = pytest.mark.timeout(120)
@@ -34,13 +31,12 @@ WITHIN_S = 60.0
 class ClusterHarness:
     """A cluster, a client, and the file in which runs are recorded."""
 
-    def __init__(self, folder: Path, kafka: str, *, nodes: int) -> None:
-        prefix = new_prefix()
-        self.kafka, self.prefix = kafka, prefix
-        self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix)
-        self.apis = [node["api"] for node in self.cluster.up()["nodes"]]
-        self.client = Client(",".join(self.apis))
-        self.file = folder / "runs"
+    def __init__(self, clusters: Clusters, *, nodes: int) -> None:
+        self.cluster = clusters.start(nodes, HANDLERS)
+        self.kafka, self.prefix = clusters.kafka, self.cluster.prefix
+        self.apis = self.cluster.apis
+        self.client = self.cluster.client
+        self.file = clusters.folder / "runs"
         self.file.touch()
 
     def runs(self) -> dict[int, list[float]]:
@@ -60,19 +56,13 @@ class ClusterHarness:
 
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("delayed"), kafka, nodes=1)
-    yield made
-    made.client.close()
-    made.cluster.down()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters, nodes=1)
 
 
 @pytest.fixture
-def three_nodes(tmp_path: Path, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path, kafka, nodes=3)
-    yield made
-    made.client.close()
-    made.cluster.down()
+def three_nodes(clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(clusters, nodes=3)
 
 
 @pytest.mark.parametrize("when_due", ["run", "requeue"])

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from itertools import pairwise
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import ScheduleView
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(300)
@@ -24,12 +20,11 @@ WITHIN_S = 60.0
 class ClusterHarness:
     """Three nodes, a client, and a folder with one file per fire time."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
-        self.nodes = self.cluster.up()["nodes"]
-        self.client = Client(",".join(node["api"] for node in self.nodes))
-        self.folder = folder / "runs"
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(3, HANDLERS)
+        self.nodes = self.cluster.nodes
+        self.client = self.cluster.client
+        self.folder = clusters.folder / "runs"
         self.folder.mkdir()
 
     def add(self, name: str, handler: str, **options: Any) -> None:
@@ -67,16 +62,10 @@ class ClusterHarness:
         self.client.wait([view.last_key], WITHIN_S)
         return view
 
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
-
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("schedules"), kafka)
-    yield made
-    made.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 def each_second_ran_once(harness: ClusterHarness, name: str) -> int:

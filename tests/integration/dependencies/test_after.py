@@ -14,14 +14,12 @@ from typer.testing import CliRunner
 
 from quorate import AsyncClient, Client, DeadFilter, Refused, ResultGone, TaskCounts, TaskDead, TaskState, WasCancelled
 from quorate.cluster.cli.main import app
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
 from quorate.testing import AsyncMemoryClient, MemoryClient, in_memory
 from quorate.views import DependenciesView, DependentsView
 from tests import waiting
 from tests.integration.dependencies import handlers
 from tests.integration.dependencies.handlers import after_keys, after_order, after_part, after_values, noted
-from tests.shared_broker import new_prefix
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -30,18 +28,12 @@ HOUR_S = 3600.0
 
 
 @pytest.fixture(scope="module", params=["cluster", "memory"])
-def client(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Client]:
+def client(request: pytest.FixtureRequest) -> Iterator[Client]:
     if request.param == "memory":
         with in_memory(at_once=True) as replacement:
             yield replacement
-        return
-    kafka, prefix = request.getfixturevalue("kafka"), new_prefix()
-    cluster = LocalCluster(tmp_path_factory.mktemp("after"), 3, (handlers.__name__,), kafka=kafka, prefix=prefix)
-    try:
-        with Client(",".join(node["api"] for node in cluster.up()["nodes"]), timeout_s=WITHIN_S) as connected:
-            yield connected
-    finally:
-        cluster.down()
+    else:
+        yield request.getfixturevalue("module_clusters").start(3, [handlers.__name__]).client
 
 
 @pytest.fixture

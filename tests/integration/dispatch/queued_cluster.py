@@ -11,16 +11,15 @@ from typing import Any, NamedTuple
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import START_S
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.formats.envelope import Envelope, encode_key
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.executor import encode_arguments
+from tests.clusters import Clusters
 from tests.integration.dispatch import queued_handlers
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 WITHIN_S = 60.0
@@ -38,22 +37,20 @@ class Start(NamedTuple):
 class QueuedCluster:
     """Three voters and any number of non-voting nodes. `workers` has one entry per node. Call `start` first."""
 
-    def __init__(self, folder: Path, kafka: str, workers: Sequence[int]) -> None:
-        self.kafka, self.folder, prefix = kafka, folder, new_prefix()
-        self.topic, self.log, self.gate = tasks_topic(prefix), folder / "starts", folder / "gate"
+    def __init__(self, clusters: Clusters, workers: Sequence[int]) -> None:
+        self.kafka, self.folder = clusters.kafka, clusters.folder
+        self.log, self.gate = self.folder / "starts", self.folder / "gate"
         settings = {"QUORATE_CACHE_MB": str(CACHE_MB), "QUORATE_GRACE_S": "120", "QUORATE_MAX_BACKLOG_S": "1000000"}
-        self.local = LocalCluster(
-            folder / "cluster",
+        self.local = clusters.plan(
             len(workers),
             (queued_handlers.__name__,),
-            kafka=kafka,
-            prefix=prefix,
             voters=len(VOTERS),
             workers_by_node=workers,
             environment=lambda name: {queued_handlers.NODE_VARIABLE: name, **settings},
         )
-        self.nodes = {node["name"]: node for node in self.local.plan()["nodes"]}
-        self.client = Client(",".join(self.nodes[name]["api"] for name in VOTERS), timeout_s=WITHIN_S)
+        self.topic = tasks_topic(self.local.prefix)
+        self.nodes = {node["name"]: node for node in self.local.nodes}
+        self.client = self.local.connect(",".join(self.nodes[name]["api"] for name in VOTERS), timeout_s=WITHIN_S)
 
     def start(self, *names: str) -> None:
         """Start these nodes, and wait until they are ready and the voters share the partitions."""
@@ -75,11 +72,6 @@ class QueuedCluster:
         self.log, self.gate = self.folder / f"starts-{name}", self.folder / f"gate-{name}"
         self.log.touch()
         self._await_limits()
-
-    def close(self) -> None:
-        self.gate.touch()
-        self.client.close()
-        self.local.down()
 
     def limit(self, subject: str, value: int | None = None) -> None:
         """Set a limit, or pause the subject if there is no value, and wait until every voter knows it."""

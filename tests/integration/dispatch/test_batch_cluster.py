@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from itertools import groupby
 from pathlib import Path
 
 import pytest
 
 from quorate import Client, TaskState
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Clusters
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
-from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = pytest.mark.timeout(180)
@@ -25,14 +24,8 @@ OTHERS = ["ok"] * (SIZE - 1)
 
 
 @pytest.fixture(scope="module")
-def client(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Client]:
-    folder, prefix = tmp_path_factory.mktemp("batches") / "cluster", new_prefix()
-    cluster = LocalCluster(folder, 1, (batch_handlers.__name__,), kafka=kafka, prefix=prefix, workers=1)
-    try:
-        with Client(cluster.up()["nodes"][0]["api"]) as connected:
-            yield connected
-    finally:
-        cluster.down()
+def client(module_clusters: Clusters) -> Client:
+    return module_clusters.start(1, (batch_handlers.__name__,)).client
 
 
 @pytest.fixture

@@ -16,12 +16,11 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewPartitions
 
 from quorate import Client, Exhausted, Refused, TaskState, new_task
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.ordering.task_order import TASKS_PER_ORDER_MAX
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.views import DeadFilter
+from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch import ordered_handlers
-from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = pytest.mark.timeout(240)
@@ -34,7 +33,7 @@ SPREAD = 256  # keys this far apart go to different partitions, and so to differ
 class Ordered:
     """The shared cluster, with a new order key, log and gate for each test."""
 
-    def __init__(self, local: LocalCluster, client: Client, folder: Path) -> None:
+    def __init__(self, local: Cluster, client: Client, folder: Path) -> None:
         self.local, self.client, self.order_key = local, client, uuid.uuid4().hex
         self.log, self.gate = folder / "runs", folder / "gate"
         self.log.touch()
@@ -73,27 +72,20 @@ class Ordered:
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[tuple[LocalCluster, Client]]:
+def shared(module_clusters: Clusters) -> tuple[Cluster, Client]:
     path = os.pathsep.join([str(EXAMPLES), str(EXAMPLES.parent)])
-    local = LocalCluster(
-        tmp_path_factory.mktemp("ordered"),
+    local = module_clusters.start(
         4,
         (ordered_handlers.__name__, "ordering"),
-        kafka=kafka,
-        prefix=new_prefix(),
         voters=3,
-        workers=1,
         environment=lambda name: {"TEST_NODE": name, "PYTHONPATH": path, "QUORATE_MAX_BACKLOG_S": "1000000"},
     )
-    try:
-        with Client(",".join(node["api"] for node in local.up(WITHIN_S)["nodes"]), timeout_s=WITHIN_S) as client:
-            yield local, client
-    finally:
-        local.down()
+    client = local.client
+    return local, client
 
 
 @pytest.fixture
-def cluster(shared: tuple[LocalCluster, Client], tmp_path: Path) -> Iterator[Ordered]:
+def cluster(shared: tuple[Cluster, Client], tmp_path: Path) -> Iterator[Ordered]:
     made = Ordered(*shared, tmp_path)
     yield made
     made.gate.touch()
@@ -264,23 +256,22 @@ def test_the_order_survives_a_suspended_node(cluster: Ordered) -> None:
     assert [event for event, key, _ in cluster.events() if key == first].count("end") == 1
 
 
-def test_the_order_survives_a_restart_and_added_partitions(kafka: str, topic_prefix: str, tmp_path: Path) -> None:
-    local = LocalCluster(tmp_path / "cluster", 1, (ordered_handlers.__name__,), kafka=kafka, prefix=topic_prefix)
+def test_the_order_survives_a_restart_and_added_partitions(
+    kafka: str, topic_prefix: str, tmp_path: Path, clusters: Clusters
+) -> None:
+    local = clusters.plan(1, (ordered_handlers.__name__,), prefix=topic_prefix)
     admin, topic = AdminClient({"bootstrap.servers": kafka, "log_level": 0}), tasks_topic(topic_prefix)
-    try:
-        with Client(local.up(WITHIN_S)["nodes"][0]["api"], timeout_s=WITHIN_S) as client:
-            cluster = Ordered(local, client, tmp_path)
-            client.pause("handler:step")
-            keys = [cluster.submit("step") for _ in range(8)]
-            local.down()
-            admin.create_partitions([NewPartitions(topic, 2 * PARTITIONS)])[topic].result(WITHIN_S)
-            until(lambda: len(admin.list_topics(topic, WITHIN_S).topics[topic].partitions) > PARTITIONS, "they exist")
-            local.up(WITHIN_S)
-            keys += [cluster.submit("step") for _ in range(8)]
-            for key in reversed(keys):  # some of these records go to another partition than the first ones
-                cluster.submit("step", key=key)
-            client.resume("handler:step")
-            cluster.finish_in_order(keys)
-            assert len(cluster.events()) == 2 * len(keys)
-    finally:
+    with Client(local.up(WITHIN_S)["nodes"][0]["api"], timeout_s=WITHIN_S) as client:
+        cluster = Ordered(local, client, tmp_path)
+        client.pause("handler:step")
+        keys = [cluster.submit("step") for _ in range(8)]
         local.down()
+        admin.create_partitions([NewPartitions(topic, 2 * PARTITIONS)])[topic].result(WITHIN_S)
+        until(lambda: len(admin.list_topics(topic, WITHIN_S).topics[topic].partitions) > PARTITIONS, "they exist")
+        local.up(WITHIN_S)
+        keys += [cluster.submit("step") for _ in range(8)]
+        for key in reversed(keys):  # some of these records go to another partition than the first ones
+            cluster.submit("step", key=key)
+        client.resume("handler:step")
+        cluster.finish_in_order(keys)
+        assert len(cluster.events()) == 2 * len(keys)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -20,6 +20,7 @@ from quorate.cluster.values.formats.envelope import CLAIMED, encode_key
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
+from tests.clusters import Clusters
 from tests.integration.dispatch.queued_cluster import CACHE_MB, VOTERS, WITHIN_S, QueuedCluster
 from tests.integration.dispatch.scanned_log import committed
 from tests.integration.failed_tasks.ledger_member import ledger_member
@@ -33,13 +34,10 @@ PAYLOAD = os.urandom(500_000)
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[QueuedCluster]:
-    made = QueuedCluster(tmp_path_factory.mktemp("isolation"), kafka, [1, 1, 1])
-    try:
-        made.start(*VOTERS)
-        yield made
-    finally:
-        made.close()
+def shared(module_clusters: Clusters) -> QueuedCluster:
+    made = QueuedCluster(module_clusters, [1, 1, 1])
+    made.start(*VOTERS)
+    return made
 
 
 @pytest.fixture

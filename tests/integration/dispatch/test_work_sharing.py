@@ -6,12 +6,13 @@ import os
 import signal
 import zlib
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 
 import pytest
 
 from quorate.cluster.node.dispatch.loans.lender import INLINE_BYTES_MAX
 from quorate.cluster.values.log.topics import PARTITIONS
+from tests.clusters import Clusters
 from tests.integration.dispatch.queued_cluster import WITHIN_S, QueuedCluster
 from tests.waiting import until
 
@@ -23,13 +24,10 @@ JOINING = {"node5": 1, "node6": 1, "node7": 1}
 
 
 @pytest.fixture(scope="module")
-def shared(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[QueuedCluster]:
-    made = QueuedCluster(tmp_path_factory.mktemp("sharing"), kafka, [*WORKERS.values(), *JOINING.values()])
-    try:
-        made.start(*WORKERS)
-        yield made
-    finally:
-        made.close()
+def shared(module_clusters: Clusters) -> QueuedCluster:
+    made = QueuedCluster(module_clusters, [*WORKERS.values(), *JOINING.values()])
+    made.start(*WORKERS)
+    return made
 
 
 @pytest.fixture

@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.formats.envelope import CLAIMED, Envelope, encode_key
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
 from quorate.executor import encode_arguments
+from tests.clusters import Clusters
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member, reborn
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
@@ -30,13 +27,14 @@ WITHIN_S = 60.0
 class ClusterHarness:
     """A one-node cluster, a client, and the folder in which runs are recorded."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 1, HANDLERS, kafka=kafka, prefix=self.prefix)
-        self.client = Client(self.cluster.up()["nodes"][0]["api"])
-        self.folder = folder / "lines"
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(1, HANDLERS)
+        self.prefix = self.cluster.prefix
+        self.client = self.cluster.client
+        self.folder = clusters.folder / "lines"
         self.folder.mkdir()
-        self.producer = TaskProducer(kafka, acks="all", name="test")
+        self.producer = TaskProducer(clusters.kafka, acks="all", name="test")
+        clusters.callback(self.producer.stop)
 
     def store(self, key: int, handler: str, *, after: int = 0, **options: object) -> None:
         arguments = encode_arguments((str(self.folder),), {})
@@ -54,17 +52,10 @@ class ClusterHarness:
         self.client.wait([key], WITHIN_S)
         return self.client.status(key).state
 
-    def close(self) -> None:
-        self.client.close()
-        self.producer.stop()
-        self.cluster.down()
-
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("doubts"), kafka)
-    yield made
-    made.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 @pytest.mark.parametrize("after", [0, 2])

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from pathlib import Path
+from collections.abc import Sequence
 
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
+from tests.clusters import Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits import steered_handlers
 from tests.integration.limits.test_steering import await_limit, codes
-from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
@@ -32,17 +30,14 @@ def gone(folder): raise AssertionError("it was gone")
 class Left:
     """Two nodes, and tasks of a plugin that was disabled before they could run."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        self.effects, plugins = folder / "effects", folder / "plugins"
+    def __init__(self, clusters: Clusters) -> None:
+        self.effects, plugins = clusters.folder / "effects", clusters.folder / "plugins"
         self.effects.mkdir()
         plugins.mkdir()
         (plugins / "old.py").write_text(OLD)
-        with pytest.MonkeyPatch.context() as environment:
-            environment.setenv("QUORATE_PLUGINS", str(plugins))
-            handlers, prefix = (steered_handlers.__name__,), new_prefix()
-            self.cluster = LocalCluster(folder / "cluster", 2, handlers, kafka=kafka, prefix=prefix)
-            self.apis = [node["api"] for node in self.cluster.up()["nodes"]]
-        self.client = Client(",".join(self.apis))
+        self.cluster = clusters.start(2, [steered_handlers.__name__], env={"QUORATE_PLUGINS": str(plugins)})
+        self.apis = self.cluster.apis
+        self.client = self.cluster.client
         for name in ("resize", "gone"):
             self.client.pause(f"handler:{name}")
             await_limit(self.apis, f"handler:{name}")
@@ -70,11 +65,8 @@ class Left:
 
 
 @pytest.fixture(scope="module")
-def left(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Left]:
-    made = Left(tmp_path_factory.mktemp("left"), kafka)
-    yield made
-    made.client.close()
-    made.cluster.down()
+def left(module_clusters: Clusters) -> Left:
+    return Left(module_clusters)
 
 
 def test_tasks_without_a_handler_are_counted_by_every_node_and_block_nothing(left: Left) -> None:

@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 
 from quorate.cluster.client.async_client import AsyncClient
-from quorate.cluster.client.client import Client
 from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.dependencies.links import link_value
 from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.dead_record import encode_dead
@@ -24,9 +22,9 @@ from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_t
 from quorate.cluster.values.task import UNIQUE_VALUE, TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView, SettledView
 from quorate.executor import encode_arguments, encode_value
+from tests.clusters import Clusters
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.shared_broker import new_prefix
 from tests.waiting import each_in_time, until, until_finished
 
 pytestmark = pytest.mark.timeout(120)
@@ -39,14 +37,13 @@ FAR_MS = 10**14
 class ClusterHarness:
     """One node, its broker, a client, and the folder of effects."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        self.kafka, self.folder = kafka, folder
-        self.prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 1, HANDLERS, kafka=kafka, prefix=self.prefix)
-        described = self.cluster.up()
-        self.api = described["nodes"][0]["api"]
-        self.client = Client(self.api)
-        self.effects = folder / "effects"
+    def __init__(self, clusters: Clusters) -> None:
+        self.kafka, self.folder = clusters.kafka, clusters.folder
+        self.cluster = clusters.start(1, HANDLERS)
+        self.prefix = self.cluster.prefix
+        self.api = self.cluster.addresses
+        self.client = self.cluster.client
+        self.effects = clusters.folder / "effects"
         self.effects.mkdir()
 
     def runs(self, key: int) -> int:
@@ -79,16 +76,10 @@ class ClusterHarness:
     def counted(self, counter: str) -> int:
         return self.client.nodes()[0].counters[counter]
 
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
-
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    started = ClusterHarness(tmp_path_factory.mktemp("settling"), kafka)
-    yield started
-    started.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 @pytest.fixture(autouse=True)

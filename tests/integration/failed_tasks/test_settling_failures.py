@@ -6,7 +6,6 @@ import os
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -14,9 +13,8 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.operator_conversation import SETTLED_TASKS_PER_CALL
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import DeadFilter
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -30,12 +28,11 @@ DEAD = 2 * SETTLED_TASKS_PER_CALL + 100
 class Group:
     """Three nodes, and the folder of effects: a file for each key that ran."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
-        self.nodes = self.cluster.up()["nodes"]
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(3, HANDLERS)
+        self.nodes = self.cluster.nodes
         self.apis = [node["api"] for node in self.nodes]
-        self.effects = folder / "effects"
+        self.effects = clusters.folder / "effects"
         self.effects.mkdir()
 
     def client(self, first: int = 0) -> Client:
@@ -50,15 +47,10 @@ class Group:
     def ran(self) -> set[int]:
         return {int(file.name) for file in self.effects.iterdir()}
 
-    def close(self) -> None:
-        self.cluster.down()
-
 
 @pytest.fixture
-def group(tmp_path: Path, kafka: str) -> Iterator[Group]:
-    started = Group(tmp_path, kafka)
-    yield started
-    started.close()
+def group(clusters: Clusters) -> Group:
+    return Group(clusters)
 
 
 def test_all_submits_of_a_value_get_one_key_while_the_leader_is_killed(group: Group) -> None:

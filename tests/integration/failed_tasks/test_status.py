@@ -4,18 +4,16 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
 from quorate.cluster.cli.main import app
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState, TaskStatus
+from tests.clusters import Clusters
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -26,12 +24,11 @@ WITHIN_S = 60.0
 class ClusterHarness:
     """Two nodes, with one client for both and one client for each."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 2, HANDLERS, kafka=kafka, prefix=prefix)
-        self.nodes = self.cluster.up()["nodes"]
-        self.clients = [Client(node["api"], timeout_s=WITHIN_S) for node in self.nodes]
-        self.client = Client(",".join(node["api"] for node in self.nodes), timeout_s=WITHIN_S)
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(2, HANDLERS)
+        self.nodes = self.cluster.nodes
+        self.clients = [self.cluster.connect(node["api"], timeout_s=WITHIN_S) for node in self.nodes]
+        self.client = self.cluster.client
 
     def all_say(self, key: int, is_so: Callable[[TaskStatus], bool]) -> TaskStatus:
         """Wait until the status from every node satisfies `is_so`, and return the first node's."""
@@ -41,17 +38,10 @@ class ClusterHarness:
             time.sleep(0.05)
         return told[0]
 
-    def close(self) -> None:
-        for client in (self.client, *self.clients):
-            client.close()
-        self.cluster.down()
-
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("status"), kafka)
-    yield made
-    made.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 def test_a_task_whose_attempt_failed_is_retrying(harness: ClusterHarness, tmp_path: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import Counter
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -20,8 +19,7 @@ from quorate.cluster import (
     WaitTimeout,
     WasCancelled,
 )
-from quorate.cluster.local.local_cluster import LocalCluster
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.waiting import each_in_time, until
 
 pytestmark = pytest.mark.timeout(120)
@@ -33,22 +31,15 @@ WITHIN_S = 30.0
 class ClusterHarness:
     """Three nodes, so that one may die."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
-        self.addresses = {node["name"]: node["api"] for node in self.cluster.up()["nodes"]}
-        self.client = Client(",".join(self.addresses.values()), timeout_s=WITHIN_S)
-
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(3, HANDLERS)
+        self.addresses = {node["name"]: node["api"] for node in self.cluster.nodes}
+        self.client = self.cluster.client
 
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("cancel"), kafka)
-    yield made
-    made.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 def pause_everywhere(harness: ClusterHarness, subject: str) -> None:

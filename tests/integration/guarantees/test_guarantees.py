@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Iterator
 from functools import partial
-from pathlib import Path
 
 import psutil
 import pytest
 
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
@@ -26,12 +22,11 @@ WITHIN_S = 60.0
 class ClusterHarness:
     """A cluster, a client, and the folder in which runs are recorded."""
 
-    def __init__(self, folder: Path, kafka: str, *, nodes: int = 1, workers: int = 1) -> None:
-        prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix, workers=workers)
-        self.nodes = self.cluster.up()["nodes"]
-        self.client = Client(",".join(node["api"] for node in self.nodes))
-        self.folder = folder / "lines"
+    def __init__(self, clusters: Clusters, *, nodes: int = 1, workers: int = 1) -> None:
+        self.cluster = clusters.start(nodes, HANDLERS, workers=workers)
+        self.nodes = self.cluster.nodes
+        self.client = self.cluster.client
+        self.folder = clusters.folder / "lines"
         self.folder.mkdir()
 
     def submit(self, handler: str, how: str, *, guarantee: str = "") -> int:
@@ -45,16 +40,10 @@ class ClusterHarness:
         self.client.wait([key], WITHIN_S)
         return self.client.status(key).state
 
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
-
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("guarantees"), kafka)
-    yield made
-    made.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 def test_a_successful_exactly_once_task_runs_once_without_a_check(harness: ClusterHarness) -> None:
@@ -106,24 +95,21 @@ def runner(harness: ClusterHarness, key: int) -> psutil.Process | None:
 
 
 def test_after_a_node_is_killed_exactly_once_tasks_are_checked_and_at_most_once_tasks_do_not_rerun(
-    tmp_path: Path, kafka: str
+    clusters: Clusters,
 ) -> None:
-    harness = ClusterHarness(tmp_path, kafka, nodes=3, workers=3)
-    try:
-        # Given: tasks that hang after their effect, and leave a worker free on the nodes that survive
-        once = [harness.submit("once", "hangs-after") for _ in range(2)]
-        most = [harness.submit("at_most_once", "hangs") for _ in range(2)]
-        until(lambda: any(map(partial(runner, harness), once)), "one hangs")
-        found = [process for process in map(partial(runner, harness), once) if process is not None]
-        parents = {parent.pid for parent in found[0].parents()}
-        (victim,) = [node["pid"] for node in harness.nodes if node["pid"] in parents]
-        # When
-        os.kill(victim, signal.SIGKILL)
-        # Then another node completes the task without running it again
-        key = next(key for key in once if f"pid-{found[0].pid}" in harness.lines(key))
-        assert harness.ended(key) is TaskState.DONE
-        assert [line for line in harness.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]
-        for each in most:
-            assert harness.lines(each).count("run-1") <= 1
-    finally:
-        harness.close()
+    harness = ClusterHarness(clusters, nodes=3, workers=3)
+    # Given: tasks that hang after their effect, and leave a worker free on the nodes that survive
+    once = [harness.submit("once", "hangs-after") for _ in range(2)]
+    most = [harness.submit("at_most_once", "hangs") for _ in range(2)]
+    until(lambda: any(map(partial(runner, harness), once)), "one hangs")
+    found = [process for process in map(partial(runner, harness), once) if process is not None]
+    parents = {parent.pid for parent in found[0].parents()}
+    (victim,) = [node["pid"] for node in harness.nodes if node["pid"] in parents]
+    # When
+    os.kill(victim, signal.SIGKILL)
+    # Then another node completes the task without running it again
+    key = next(key for key in once if f"pid-{found[0].pid}" in harness.lines(key))
+    assert harness.ended(key) is TaskState.DONE
+    assert [line for line in harness.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]
+    for each in most:
+        assert harness.lines(each).count("run-1") <= 1

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -19,7 +17,6 @@ from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.results import result_reader
 from quorate.cluster.node.results.result_index import Found, slack_s
 from quorate.cluster.node.results.result_reader import ResultReader
@@ -29,8 +26,8 @@ from quorate.cluster.server.api_server import THREADS
 from quorate.cluster.values.errors import Refused, ResultGone
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import dead_topic, results_topic
+from tests.clusters import Clusters
 from tests.deleted_records import delete_below
-from tests.shared_broker import new_prefix
 from tests.waiting import leader_of, until, until_finished
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -43,13 +40,11 @@ FAR_S = 3600.0
 class ClusterHarness:
     """A cluster, and a client for all its nodes."""
 
-    def __init__(self, folder: Path, kafka: str, nodes: int, result_ttl_s: float) -> None:
-        self.kafka, self.prefix = kafka, new_prefix()
-        self.cluster = LocalCluster(
-            folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=self.prefix, result_ttl_s=result_ttl_s
-        )
-        self.apis = [node["api"] for node in self.cluster.up()["nodes"]]
-        self.client = Client(",".join(self.apis), timeout_s=WITHIN_S)
+    def __init__(self, clusters: Clusters, nodes: int = 1, result_ttl_s: float = FAR_S) -> None:
+        self.cluster = clusters.start(nodes, HANDLERS, result_ttl_s=result_ttl_s)
+        self.kafka, self.prefix = clusters.kafka, self.cluster.prefix
+        self.apis = self.cluster.apis
+        self.client = self.cluster.client
 
     def kill_leader(self) -> str:
         leader = leader_of(self.client)
@@ -71,49 +66,39 @@ class ClusterHarness:
         """Return the end offsets of the results topic."""
         return TopicEnds(self.kafka, [results_topic(self.prefix)]).read(10.0)
 
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
+
+@pytest.fixture(scope="module")
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
-@contextmanager
-def started(folder: Path, kafka: str, nodes: int = 1, result_ttl_s: float = FAR_S) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(folder, kafka, nodes, result_ttl_s)
-    try:
-        yield made
-    finally:
-        made.close()
+def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_all_nodes(clusters: Clusters) -> None:
+    harness = ClusterHarness(clusters, nodes=3)
+    # Given
+    handles = harness.client.submit_many("doubled", [(number,) for number in range(50)])
+    keys = [handle.key for handle in handles]
+    only = harness.client.submit("doubled", 21, unique="order:1").key
+    until_finished(harness.client, [*keys, only], WITHIN_S)
+    # When
+    dead = harness.kill_leader()
+    # Then
+    living = [api for api in harness.apis if api != dead]
+    for api in living:
+        assert [harness.result(key, api) for key in keys] == [2 * number for number in range(50)]
+    assert harness.client.submit("doubled", 22, unique="order:1").key == only
+    # When all nodes restart
+    harness.cluster.down()
+    harness.cluster.up()
+    # Then
+    for api in harness.apis:
+        assert [harness.result(key, api) for key in keys] == [2 * number for number in range(50)]
+    again = harness.client.submit("doubled", 23, unique="order:1")
+    assert (again.key, again.result(WITHIN_S)) == (only, 42)
+    assert harness.client.submit("nothing").result(WITHIN_S) is None
 
 
-def test_results_and_unique_values_survive_a_change_of_leader_and_a_restart_of_all_nodes(
-    tmp_path: Path, kafka: str
-) -> None:
-    with started(tmp_path, kafka, nodes=3) as harness:
-        # Given
-        handles = harness.client.submit_many("doubled", [(number,) for number in range(50)])
-        keys = [handle.key for handle in handles]
-        only = harness.client.submit("doubled", 21, unique="order:1").key
-        until_finished(harness.client, [*keys, only], WITHIN_S)
-        # When
-        dead = harness.kill_leader()
-        # Then
-        living = [api for api in harness.apis if api != dead]
-        for api in living:
-            assert [harness.result(key, api) for key in keys] == [2 * number for number in range(50)]
-        assert harness.client.submit("doubled", 22, unique="order:1").key == only
-        # When all nodes restart
-        harness.cluster.down()
-        harness.cluster.up()
-        # Then
-        for api in harness.apis:
-            assert [harness.result(key, api) for key in keys] == [2 * number for number in range(50)]
-        again = harness.client.submit("doubled", 23, unique="order:1")
-        assert (again.key, again.result(WITHIN_S)) == (only, 42)
-        assert harness.client.submit("nothing").result(WITHIN_S) is None
-
-
-def test_waiting_calls_leave_the_server_threads_to_other_calls(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka) as harness, grpc.insecure_channel(harness.apis[0]) as channel:
+def test_waiting_calls_leave_the_server_threads_to_other_calls(harness: ClusterHarness) -> None:
+    with grpc.insecure_channel(harness.apis[0]) as channel:
         wait, [key] = QuorateStub(channel).Wait, harness.client.reserve(1)
         request = WaitRequest(keys=[key], timeout_s=WITHIN_S, with_result=True)
         # With a thread each, these would need 100 s.
@@ -127,70 +112,61 @@ def test_waiting_calls_leave_the_server_threads_to_other_calls(tmp_path: Path, k
 
 
 def test_a_bulk_submit_delivers_each_argument_with_any_options_and_refuses_only_invalid_tasks(
-    tmp_path: Path, kafka: str
+    harness: ClusterHarness,
 ) -> None:
     values = [1, "x" * 300, b"y" * 70_000, [None]]  # their lengths need headers of different sizes
-    with started(tmp_path, kafka) as harness:
-        for options in (
-            {},
-            {"delay_s": 0.1, "tenant": "a"},
-            {"kind": "é" * 20, "expires_s": FAR_S},
-            {"order_key": "a"},
-        ):
-            group = harness.client.submit_many("doubled", zip(values), **options)
-            assert [one.result(WITHIN_S) for one in group] == [2 * value for value in values]
-        for calls, codes in (([(1,), (1, 2)], ["", "invalid"]), ([(), ()], ["invalid", "invalid"])):
-            with pytest.raises(Refused) as refused:
-                harness.client.submit_many("doubled", calls)
-            assert [answer.code for answer in refused.value.answers] == codes
+    for options in ({}, {"delay_s": 0.1, "tenant": "a"}, {"kind": "é" * 20, "expires_s": FAR_S}, {"order_key": "a"}):
+        group = harness.client.submit_many("doubled", zip(values), **options)
+        assert [one.result(WITHIN_S) for one in group] == [2 * value for value in values]
+    for calls, codes in (([(1,), (1, 2)], ["", "invalid"]), ([(), ()], ["invalid", "invalid"])):
+        with pytest.raises(Refused) as refused:
+            harness.client.submit_many("doubled", calls)
+        assert [answer.code for answer in refused.value.answers] == codes
 
 
-def test_a_purge_ends_the_wait_for_delayed_tasks_of_its_handler(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka) as harness:
-        later = harness.client.options(delay_s=FAR_S)
-        purged, other = later.submit_many("doubled", zip(range(3000))), later.submit("nothing")
-        harness.client.purge("handler:doubled")
-        until_finished(harness.client, purged.keys, WITHIN_S)
-        assert purged.wait(WITHIN_S).cancelled == 3000
-        assert [task.key for task in harness.client.delayed().tasks] == [other.key]
+def test_a_purge_ends_the_wait_for_delayed_tasks_of_its_handler(harness: ClusterHarness) -> None:
+    later = harness.client.options(delay_s=FAR_S)
+    purged, other = later.submit_many("doubled", zip(range(3000))), later.submit("nothing")
+    harness.client.purge("handler:doubled")
+    until_finished(harness.client, purged.keys, WITHIN_S)
+    assert purged.wait(WITHIN_S).cancelled == 3000
+    assert [task.key for task in harness.client.delayed().tasks] == [other.key]
 
 
-def test_a_result_evicted_from_memory_is_read_from_kafka(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka) as harness:
-        size = 800_000
-        keys = [handle.key for handle in harness.client.submit_many("large", [("abc"[n % 3], size) for n in range(90)])]
-        until_finished(harness.client, keys, WITHIN_S)
-        for place in (0, 1, 89):
-            assert harness.result(keys[place]) == "abc"[place % 3] * size
+def test_a_result_evicted_from_memory_is_read_from_kafka(harness: ClusterHarness) -> None:
+    size = 800_000
+    keys = [handle.key for handle in harness.client.submit_many("large", [("abc"[n % 3], size) for n in range(90)])]
+    until_finished(harness.client, keys, WITHIN_S)
+    for place in (0, 1, 89):
+        assert harness.result(keys[place]) == "abc"[place % 3] * size
 
 
-def test_an_expired_result_raises_result_gone_instead_of_returning_none(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka, result_ttl_s=5.0) as harness:
-        # Given
-        some, none = harness.client.submit("doubled", 4), harness.client.submit("nothing")
-        assert some.result(WITHIN_S) == 8
-        results = harness.stored()
-        # When
-        until(lambda: harness.is_gone(some.key), "the result has expired")
-        # Then
-        assert none.result(WITHIN_S) is None, "it is known that there never was one"
-        # When a node has published the expiry watermark, Kafka has deleted the result, and the node restarts
-        until(lambda: harness.stored() != results, "the floor is told")
-        delete_below(kafka, results)
-        harness.cluster.down()
-        harness.cluster.up()
-        # Then
-        assert harness.is_gone(some.key)
-        assert harness.client.submit("nothing").result(WITHIN_S) is None
+def test_an_expired_result_raises_result_gone_instead_of_returning_none(kafka: str, clusters: Clusters) -> None:
+    harness = ClusterHarness(clusters, result_ttl_s=5.0)
+    # Given
+    some, none = harness.client.submit("doubled", 4), harness.client.submit("nothing")
+    assert some.result(WITHIN_S) == 8
+    results = harness.stored()
+    # When
+    until(lambda: harness.is_gone(some.key), "the result has expired")
+    # Then
+    assert none.result(WITHIN_S) is None, "it is known that there never was one"
+    # When a node has published the expiry watermark, Kafka has deleted the result, and the node restarts
+    until(lambda: harness.stored() != results, "the floor is told")
+    delete_below(kafka, results)
+    harness.cluster.down()
+    harness.cluster.up()
+    # Then
+    assert harness.is_gone(some.key)
+    assert harness.client.submit("nothing").result(WITHIN_S) is None
 
 
-def test_result_retention_is_the_ttl_plus_slack(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka, result_ttl_s=FAR_S) as harness:
-        harness.client.submit("doubled", 1).result(WITHIN_S)  # ensures that the result reader has started
-        asked = ConfigResource(ResourceType.TOPIC, results_topic(harness.prefix))
-        admin = AdminClient({"bootstrap.servers": kafka})
-        [found] = admin.describe_configs([asked]).values()
-        assert int(found.result(10)["retention.ms"].value) == int((FAR_S + slack_s(FAR_S)) * 1000)
+def test_result_retention_is_the_ttl_plus_slack(kafka: str, harness: ClusterHarness) -> None:
+    harness.client.submit("doubled", 1).result(WITHIN_S)  # ensures that the result reader has started
+    asked = ConfigResource(ResourceType.TOPIC, results_topic(harness.prefix))
+    admin = AdminClient({"bootstrap.servers": kafka})
+    [found] = admin.describe_configs([asked]).values()
+    assert int(found.result(10)["retention.ms"].value) == int((FAR_S + slack_s(FAR_S)) * 1000)
 
 
 def test_a_failure_to_set_retention_is_returned_and_not_raised(kafka: str, topic_prefix: str) -> None:
@@ -272,15 +248,15 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str,
     assert [reader.errors for reader in readers] == [[]] * 4
 
 
-def test_doctor_warns_of_a_dependent_that_waits_longer_than_results_are_kept(tmp_path: Path, kafka: str) -> None:
-    with started(tmp_path, kafka, result_ttl_s=2.0) as harness:
-        key = harness.client.options(after=harness.client.reserve(1)).submit("nothing").key
-        delayed = harness.client.options(after=key, delay_s=3600).submit("doubled", 1).key
-        harness.client.options(delay_s=7200).submit("doubled", 2)
-        warnings = f"tasks wait for their dependencies, task {key} for", f"task {delayed} has dependencies and is due"
+def test_doctor_warns_of_a_dependent_that_waits_longer_than_results_are_kept(clusters: Clusters) -> None:
+    harness = ClusterHarness(clusters, result_ttl_s=2.0)
+    key = harness.client.options(after=harness.client.reserve(1)).submit("nothing").key
+    delayed = harness.client.options(after=key, delay_s=3600).submit("doubled", 1).key
+    harness.client.options(delay_s=7200).submit("doubled", 2)
+    warnings = f"tasks wait for their dependencies, task {key} for", f"task {delayed} has dependencies and is due"
 
-        def has_warned() -> bool:
-            output = CliRunner().invoke(app, ["doctor", "--api", harness.apis[0]]).output
-            return all(warning in output for warning in warnings)
+    def has_warned() -> bool:
+        output = CliRunner().invoke(app, ["doctor", "--api", harness.apis[0]]).output
+        return all(warning in output for warning in warnings)
 
-        until(has_warned, within_s=WITHIN_S)
+    until(has_warned, within_s=WITHIN_S)

@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter, DeadView
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.timing import assert_fast_once
 from tests.waiting import until, until_finished
 
@@ -25,11 +21,10 @@ WITHIN_S = 40.0
 class ClusterHarness:
     """Nodes, their broker, a client, and the folder of runs."""
 
-    def __init__(self, folder: Path, kafka: str, *, nodes: int = 1) -> None:
-        prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", nodes, HANDLERS, kafka=kafka, prefix=prefix)
-        self.client = Client(self.cluster.up()["nodes"][0]["api"])
-        self.folder = folder / "runs"
+    def __init__(self, clusters: Clusters, *, nodes: int = 1) -> None:
+        self.cluster = clusters.start(nodes, HANDLERS)
+        self.client = self.cluster.connect(self.cluster.apis[0])
+        self.folder = clusters.folder / "runs"
         self.folder.mkdir()
 
     def submit(self, handler: str, *arguments: object) -> int:
@@ -53,11 +48,8 @@ class ClusterHarness:
 
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    made = ClusterHarness(tmp_path_factory.mktemp("retries"), kafka)
-    yield made
-    made.client.close()
-    made.cluster.down()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 def test_a_handler_that_fails_twice_succeeds_at_its_third_attempt(harness: ClusterHarness) -> None:
@@ -136,25 +128,21 @@ def test_retries_wait_in_kafka_while_the_node_is_killed(harness: ClusterHarness)
 
 
 @pytest.mark.slow
-def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(tmp_path: Path, kafka: str) -> None:
+def test_other_nodes_take_over_the_pending_retries_of_a_dead_node(clusters: Clusters) -> None:
     # Given: three nodes, and tasks that wait on a tier for their next attempt
-    harness = ClusterHarness(tmp_path, kafka, nodes=3)
-    try:
-        handles = harness.client.submit_many("comes_back_later", [(str(harness.folder), 20.0)] * 600)
-        keys = [handle.key for handle in handles]
-        until(
-            lambda: (now := handles.progress()).retrying + now.done == len(keys),
-            "all have failed once",
-            progress=lambda: handles.progress().retrying,
-        )
-        # When
-        harness.cluster.kill("node3")
-        # Then each is retried, and none before its time
-        until_finished(harness.client, keys, 2 * WITHIN_S)
-        for key in keys:
-            runs = harness.runs(key)
-            first_s, again_s = runs[0][0], next(at for at, attempt in runs if attempt == 2)
-            assert again_s - first_s >= 20.0
-    finally:
-        harness.client.close()
-        harness.cluster.down()
+    harness = ClusterHarness(clusters, nodes=3)
+    handles = harness.client.submit_many("comes_back_later", [(str(harness.folder), 20.0)] * 600)
+    keys = [handle.key for handle in handles]
+    until(
+        lambda: (now := handles.progress()).retrying + now.done == len(keys),
+        "all have failed once",
+        progress=lambda: handles.progress().retrying,
+    )
+    # When
+    harness.cluster.kill("node3")
+    # Then each is retried, and none before its time
+    until_finished(harness.client, keys, 2 * WITHIN_S)
+    for key in keys:
+        runs = harness.runs(key)
+        first_s, again_s = runs[0][0], next(at for at, attempt in runs if attempt == 2)
+        assert again_s - first_s >= 20.0

@@ -12,11 +12,10 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import PARTITIONS, tasks_topic
 from quorate.cluster.values.task import TaskState
+from tests.clusters import Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -50,36 +49,35 @@ def stored(kafka: str, prefix: str) -> int:
 
 
 def test_committed_tasks_stay_done_after_all_nodes_are_killed(
-    tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
 ) -> None:
     # Given
     monkeypatch.setenv("QUORATE_SYNC", "interval")
-    prefix = new_prefix()
-    cluster = LocalCluster(tmp_path / "cluster", 3, HANDLERS, kafka=kafka, prefix=prefix)
+    cluster = clusters.plan(3, HANDLERS)
     lines = tmp_path / "lines"
     lines.mkdir()
     nodes = cluster.up()["nodes"]
-    try:
-        with Client(",".join(node["api"] for node in nodes)) as client:
-            # When
-            calls = [(str(lines),)] * TASKS
-            keys = [
-                handle.key
-                for handler in ("once", "at_least_once", "at_most_once")
-                for handle in submit_spread(client, handler, calls)
-            ]
-            client.wait(keys, WITHIN_S)
-            # Then
-            until(lambda: len(keys) <= committed(kafka, prefix) == stored(kafka, prefix), "all offsets are committed")
-            # When
-            for node in nodes:
-                os.kill(node["pid"], signal.SIGKILL)
-            until(lambda: not any(is_alive(node["pid"]) for node in nodes), "all are dead")
-        cluster.up()
+    with Client(cluster.addresses) as client:
+        # When
+        calls = [(str(lines),)] * TASKS
+        keys = [
+            handle.key
+            for handler in ("once", "at_least_once", "at_most_once")
+            for handle in submit_spread(client, handler, calls)
+        ]
+        client.wait(keys, WITHIN_S)
         # Then
-        with Client(",".join(node["api"] for node in nodes)) as client:
-            until(lambda: all(view.ready for view in client.nodes()), "all are back")
-            assert {one.state for one in client.statuses(keys)} == {TaskState.DONE}
-        assert {len((lines / str(key)).read_text().split()) for key in keys} == {1}
-    finally:
-        cluster.down()
+        until(
+            lambda: len(keys) <= committed(kafka, cluster.prefix) == stored(kafka, cluster.prefix),
+            "all offsets are committed",
+        )
+        # When
+        for node in nodes:
+            os.kill(node["pid"], signal.SIGKILL)
+        until(lambda: not any(is_alive(node["pid"]) for node in nodes), "all are dead")
+    cluster.up()
+    # Then
+    with Client(cluster.addresses) as client:
+        until(lambda: all(view.ready for view in client.nodes()), "all are back")
+        assert {one.state for one in client.statuses(keys)} == {TaskState.DONE}
+    assert {len((lines / str(key)).read_text().split()) for key in keys} == {1}

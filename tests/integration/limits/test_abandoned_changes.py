@@ -4,7 +4,6 @@ import grpc
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.rpc.operator_calls import CALLS, request_of
 from quorate.cluster.rpc.quorate_pb2_grpc import QuorateStub
 from quorate.cluster.values.errors import Refused
@@ -15,11 +14,8 @@ WITHIN_S = 60.0
 
 
 @pytest.fixture
-def cluster(tmp_path, kafka, topic_prefix):
-    started = LocalCluster(tmp_path / "cluster", 2, (), kafka=kafka, prefix=topic_prefix, workers=1)
-    started.up()
-    yield started
-    started.down()
+def cluster(clusters):
+    return clusters.start(2, ())
 
 
 def test_a_purge_abandoned_without_a_quorum_is_not_applied_later(cluster):

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.views import LabelView
+from tests.clusters import Clusters
 from tests.integration.dispatch.logged_tasks import logged_tasks
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -24,11 +21,11 @@ WITHIN_S = 20.0
 class Learning:
     """Three nodes, and a client for each."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = new_prefix()
+    def __init__(self, clusters: Clusters) -> None:
         handlers = ("tests.integration.limits.learnt_handlers",)
-        self.cluster = LocalCluster(folder / "cluster", 3, handlers, kafka=kafka, prefix=self.prefix)
-        self._kafka = kafka
+        self.cluster = clusters.plan(3, handlers)
+        self.prefix = self.cluster.prefix
+        self._kafka = clusters.kafka
         self.clients: dict[str, Client] = {}
 
     def start(self) -> None:
@@ -73,13 +70,10 @@ class Learning:
 
 
 @pytest.fixture
-def learning(tmp_path: Path, kafka: str) -> Iterator[Learning]:
-    made = Learning(tmp_path, kafka)
-    try:
-        made.start()
-        yield made
-    finally:
-        made.stop()
+def learning(clusters: Clusters) -> Learning:
+    made = Learning(clusters)
+    made.start()
+    return made
 
 
 def test_a_label_learned_on_one_node_applies_on_all_and_survives_a_full_restart(learning: Learning) -> None:

@@ -15,10 +15,9 @@ from typer.testing import CliRunner
 
 from quorate import Client, Refused, TaskState
 from quorate.cluster.cli.main import app
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit, clear_limits, codes
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
@@ -28,28 +27,22 @@ WITHIN_S = 60.0
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[LocalCluster]:
-    prefix = new_prefix()
-    started = LocalCluster(tmp_path_factory.mktemp("named"), 3, HANDLERS, kafka=kafka, prefix=prefix, web=True)
-    try:
-        started.up()
-        yield started
-    finally:
-        started.down()
+def cluster(module_clusters: Clusters) -> Cluster:
+    return module_clusters.start(3, HANDLERS, web=True)
 
 
 @pytest.fixture
-def client(cluster: LocalCluster) -> Iterator[Client]:
+def client(cluster: Cluster) -> Iterator[Client]:
     clear_limits(apis(cluster))
     with Client(",".join(apis(cluster)), timeout_s=WITHIN_S) as connected:
         yield connected
 
 
-def apis(cluster: LocalCluster) -> list[str]:
+def apis(cluster: Cluster) -> list[str]:
     return [node["api"] for node in cluster.describe()["nodes"]]
 
 
-def command(cluster: LocalCluster, *words: str) -> str:
+def command(cluster: Cluster, *words: str) -> str:
     return CliRunner().invoke(app, [*words, "--api", ",".join(apis(cluster))]).output
 
 
@@ -69,7 +62,7 @@ def await_reason(client: Client, handler: str, waiting: int, reason: str, limit:
     until(lambda: shown() == [(waiting, reason, limit)], f"{waiting} of {handler} wait: {reason}", WITHIN_S)
 
 
-def test_a_cost_that_makes_no_sense_is_refused(cluster: LocalCluster, client: Client) -> None:
+def test_a_cost_that_makes_no_sense_is_refused(cluster: Cluster, client: Client) -> None:
     with pytest.raises(Refused, match="could never start: limit:daily allows 10 units per day"):
         client.options(cost=11).submit("spend")
     with pytest.raises(Refused, match="cost=2 has no effect"):
@@ -91,7 +84,7 @@ def test_a_handler_corrects_its_cost_whether_or_not_the_estimate_was_spent(clien
         until(lambda: used() == before, f"{real} units are charged", WITHIN_S)  # noqa: B023
 
 
-def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: LocalCluster, client: Client) -> None:
+def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: Cluster, client: Client) -> None:
     client.set_limit("limit:calls/big", 5)
     await_limit(apis(cluster), "limit:calls/big", 5)
     tenants = {
@@ -109,7 +102,7 @@ def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: Lo
     client.wait(list(tenants), WITHIN_S)
 
 
-def test_a_limit_can_be_paused_for_a_time_or_until_it_is_resumed(cluster: LocalCluster, client: Client) -> None:
+def test_a_limit_can_be_paused_for_a_time_or_until_it_is_resumed(cluster: Cluster, client: Client) -> None:
     def paused(api: str) -> list[str]:
         with Client(api) as one:
             return [each.subject for each in one.limits().paused]
@@ -127,7 +120,7 @@ def test_a_limit_can_be_paused_for_a_time_or_until_it_is_resumed(cluster: LocalC
     assert final_states(client, [long]) == {TaskState.DONE}
 
 
-def test_one_tenant_can_be_paused_resumed_and_purged(cluster: LocalCluster, client: Client) -> None:
+def test_one_tenant_can_be_paused_resumed_and_purged(cluster: Cluster, client: Client) -> None:
     for tenant in ("held", "gone"):
         assert command(cluster, "pause", f"tenant:{tenant}").startswith(f"tenant:{tenant} is paused")
         await_limit(apis(cluster), f"tenant:{tenant}")
@@ -148,7 +141,7 @@ def test_one_tenant_can_be_paused_resumed_and_purged(cluster: LocalCluster, clie
 
 
 def test_a_shared_rate_is_named_everywhere_and_survives_the_death_of_all_nodes(
-    cluster: LocalCluster, client: Client
+    cluster: Cluster, client: Client
 ) -> None:
     # Given two handlers that have used 9 of 10 units
     for name, cost in (("spend", 4), ("spend_too", 5)):

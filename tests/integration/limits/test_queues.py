@@ -8,7 +8,6 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,15 +20,14 @@ from quorate import AsyncClient, Client, Refused, TaskHandle, TaskState, WaitTim
 from quorate.cluster.cli.main import app
 from quorate.cluster.kafka.writing.partitioner import KEY_GROUP_SIZE
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
 from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.cluster.values.views import QueueView, UnfinishedView
 from quorate.executor import decode_arguments, encode_arguments
+from tests.clusters import Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
@@ -66,19 +64,12 @@ class Nodes:
 
 
 @pytest.fixture(scope="module")
-def nodes(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Nodes]:
-    prefix = new_prefix()
-    cluster = LocalCluster(tmp_path_factory.mktemp("queues"), 3, HANDLERS, kafka=kafka, prefix=prefix, web=True)
-    try:
-        described = cluster.up()["nodes"]
-        apis = [node["api"] for node in described]
-        made = Nodes(prefix, apis, [node["web"] for node in described], Client(",".join(apis)), [*map(Client, apis)])
-        until(lambda: all(client.queues().is_complete for client in made.each), "every partition has an owner")
-        yield made
-        for client in (made.client, *made.each):
-            client.close()
-    finally:
-        cluster.down()
+def nodes(module_clusters: Clusters) -> Nodes:
+    cluster = module_clusters.start(3, HANDLERS, web=True)
+    pages, each = [node["web"] for node in cluster.nodes], [*map(cluster.connect, cluster.apis)]
+    made = Nodes(cluster.prefix, cluster.apis, pages, cluster.client, each)
+    until(lambda: all(client.queues().is_complete for client in made.each), "every partition has an owner")
+    return made
 
 
 def queue(client: Client, handler: str) -> QueueView:

@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 
 from quorate import Client, TaskState
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Cluster, Clusters
 from tests.integration.limits.test_named_limits import WITHIN_S, apis, command
-from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = pytest.mark.timeout(240)
@@ -25,25 +24,17 @@ def broken(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, kafka: str, broken: Path) -> Iterator[LocalCluster]:
-    prefix = new_prefix()
-    started = LocalCluster(tmp_path_factory.mktemp("reasons"), 1, HANDLERS, kafka=kafka, prefix=prefix, web=True)
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("QUORATE_TEST_BROKEN", str(broken))
-            started.up()
-        yield started
-    finally:
-        started.down()
+def cluster(broken: Path, module_clusters: Clusters) -> Cluster:
+    return module_clusters.start(1, HANDLERS, web=True, env={"QUORATE_TEST_BROKEN": str(broken)})
 
 
 @pytest.fixture
-def client(cluster: LocalCluster) -> Iterator[Client]:
+def client(cluster: Cluster) -> Iterator[Client]:
     with Client(",".join(apis(cluster)), timeout_s=WITHIN_S) as connected:
         yield connected
 
 
-def await_everywhere(cluster: LocalCluster, client: Client, handler: str, key: int, reason: str, words: str) -> str:
+def await_everywhere(cluster: Cluster, client: Client, handler: str, key: int, reason: str, words: str) -> str:
     """Wait until all reports show the reason, and return what `explain` says."""
 
     def is_counted() -> bool:
@@ -75,14 +66,14 @@ def last_unfinished(client: Client, keys: list[int], finished: int) -> int:
     return left()[-1]
 
 
-def test_a_task_behind_max_rate_is_not_told_to_add_workers(cluster: LocalCluster, client: Client) -> None:
+def test_a_task_behind_max_rate_is_not_told_to_add_workers(cluster: Cluster, client: Client) -> None:
     key = last_unfinished(client, list(client.submit_many("paced", [()] * 4).keys), 1)
     said = await_everywhere(cluster, client, "paced", key, "rate-limit", "rate limit of 0.06 per minute on each node")
     assert "add " not in said
     assert "handler paced" not in command(cluster, "doctor")
 
 
-def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: LocalCluster, client: Client) -> None:
+def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: Cluster, client: Client) -> None:
     client.set_limit("limit:customer-calls/slow", 2)
     key = last_unfinished(client, list(client.submit_many("call", [()] * 5, tenant="slow").keys), 2)
     words = "limit:customer-calls/slow (2 tasks per hour for this tenant)"
@@ -93,7 +84,7 @@ def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: LocalCluste
 
 
 def test_workers_that_keep_being_replaced_are_reported_with_the_cause(
-    cluster: LocalCluster, client: Client, tmp_path: Path
+    cluster: Cluster, client: Client, tmp_path: Path
 ) -> None:
     words = "workers are replaced repeatedly, the last one because its memory grew"
     while not any(words in machine.adjustments.get("leak", "") for machine in client.machines()):
@@ -112,7 +103,7 @@ def test_workers_that_keep_being_replaced_are_reported_with_the_cause(
 
 
 def test_workers_that_cannot_start_are_reported_with_their_error(
-    cluster: LocalCluster, client: Client, broken: Path
+    cluster: Cluster, client: Client, broken: Path
 ) -> None:
     until_finished(client, [client.submit("embed").key])
     broken.touch()
@@ -125,7 +116,7 @@ def test_workers_that_cannot_start_are_reported_with_their_error(
     until_finished(client, keys)
 
 
-def test_a_reload_fails_if_a_setup_fails(cluster: LocalCluster, broken: Path) -> None:
+def test_a_reload_fails_if_a_setup_fails(cluster: Cluster, broken: Path) -> None:
     assert "the new code is live" in command(cluster, "handlers", "reload")  # so no worker of `embed` is starting
     broken.touch()
     try:

@@ -8,7 +8,7 @@ import re
 import subprocess
 import sys
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,12 +16,11 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.errors import Exhausted, Refused
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
+from tests.clusters import Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
-from tests.shared_broker import new_prefix
 from tests.waiting import until, until_finished
 
 pytestmark = pytest.mark.timeout(180)
@@ -74,14 +73,14 @@ def owned(log: Path) -> set[int]:
 class Steered:
     """A cluster of three nodes, a client for all of them, and the folder of effects."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=self.prefix)
-        described = self.cluster.up()
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(3, HANDLERS)
+        self.prefix = self.cluster.prefix
+        described = self.cluster.describe()
         self.apis = {node["name"]: node["api"] for node in described["nodes"]}
         self.logs = [Path(node["data_dir"]) / "node.log" for node in described["nodes"]]
-        self.client = Client(",".join(self.apis.values()))
-        self.effects = folder / "effects"
+        self.client = self.cluster.client
+        self.effects = clusters.folder / "effects"
         self.effects.mkdir()
 
     def until_settled(self) -> None:
@@ -116,17 +115,12 @@ class Steered:
     def states(self, keys: Sequence[int]) -> set[TaskState]:
         return {status.state for status in self.client.statuses(keys)}
 
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
-
 
 @pytest.fixture(scope="module")
-def steered(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Steered]:
-    started = Steered(tmp_path_factory.mktemp("steered"), kafka)
+def steered(module_clusters: Clusters) -> Steered:
+    started = Steered(module_clusters)
     started.until_settled()
-    yield started
-    started.close()
+    return started
 
 
 @pytest.fixture(autouse=True)

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit, codes
 from tests.waiting import until
@@ -23,14 +22,11 @@ WITHIN_S = 120.0
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[LocalCluster]:
-    started = LocalCluster(tmp_path / "cluster", 3, HANDLERS, kafka=kafka, prefix=topic_prefix)
-    started.up()
-    yield started
-    started.down()
+def cluster(clusters: Clusters) -> Cluster:
+    return clusters.start(3, HANDLERS)
 
 
-def test_a_tenant_limit_holds_while_a_node_is_killed(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_a_tenant_limit_holds_while_a_node_is_killed(cluster: Cluster, tmp_path: Path) -> None:
     nodes = cluster.describe()["nodes"]
     with Client(",".join(node["api"] for node in nodes)) as client:
         # Given

@@ -16,7 +16,7 @@ import pytest
 from quorate import Client, Unavailable
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE
 from quorate.cluster.local.cluster_file import read_state
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -83,20 +83,15 @@ def test_a_failed_up_names_the_processes_that_it_leaves_running(tmp_path: Path, 
     assert ended == {"ended": ["kafka"]}
 
 
-def test_an_up_that_times_out_says_why_a_node_is_not_ready(tmp_path: Path, kafka: str, topic_prefix: str) -> None:
-    cluster = LocalCluster(tmp_path / "cluster", 2, kafka=kafka, prefix=topic_prefix)
-    try:
-        first, second = cluster.up()["nodes"]
-        os.kill(second["pid"], signal.SIGSTOP)
-        with Client(first["api"]) as client:
-            until(lambda: not client.nodes()[0].ready, "the first node has lost its quorum")
-        with pytest.raises(
-            Unavailable, match=r"did not become ready in time: node1: it (is not connected|has no open)"
-        ):
-            cluster.up(timeout_s=1)
-        os.kill(second["pid"], signal.SIGCONT)
-    finally:
-        cluster.down()
+def test_an_up_that_times_out_says_why_a_node_is_not_ready(clusters: Clusters) -> None:
+    cluster = clusters.start(2)
+    first, second = cluster.nodes
+    os.kill(second["pid"], signal.SIGSTOP)
+    with Client(first["api"]) as client:
+        until(lambda: not client.nodes()[0].ready, "the first node has lost its quorum")
+    with pytest.raises(Unavailable, match=r"did not become ready in time: node1: it (is not connected|has no open)"):
+        cluster.up(timeout_s=1)
+    os.kill(second["pid"], signal.SIGCONT)
 
 
 def test_a_local_cluster_from_up_to_down(tmp_path: Path, kafka: str, topic_prefix: str) -> None:

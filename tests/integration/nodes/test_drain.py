@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.views import NodeView
+from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned
 from tests.waiting import leader_of, until, until_finished
@@ -29,15 +29,12 @@ WITHIN_S = 60.0
 
 
 @pytest.fixture
-def cluster(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[LocalCluster]:
-    started = LocalCluster(tmp_path / "cluster", 3, HANDLERS, kafka=kafka, prefix=topic_prefix)
-    started.up()
-    yield started
-    started.down()
+def cluster(clusters: Clusters) -> Cluster:
+    return clusters.start(3, HANDLERS)
 
 
 @pytest.fixture
-def client(cluster: LocalCluster) -> Iterator[Client]:
+def client(cluster: Cluster) -> Iterator[Client]:
     with Client(",".join(node["api"] for node in cluster.describe()["nodes"])) as asking:
         yield asking
 
@@ -52,7 +49,7 @@ def member(api: str, *words: str) -> Any:
 
 
 def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
-    cluster: LocalCluster, client: Client, tmp_path: Path
+    cluster: Cluster, client: Client, tmp_path: Path
 ) -> None:
     effects, gate = tmp_path / "effects", tmp_path / "gate"
     effects.mkdir()

@@ -10,8 +10,7 @@ import psutil
 import pytest
 from confluent_kafka.admin import AdminClient
 
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -32,24 +31,19 @@ def usage(node: psutil.Process, kafka: str) -> tuple[int, int]:
 
 
 def test_idle_nodes_stay_within_their_partitions_connections_and_threads(
-    tmp_path: Path, kafka: str, topic_prefix: str
+    kafka: str, topic_prefix: str, clusters: Clusters
 ) -> None:
-    cluster = LocalCluster(
-        tmp_path, 3, ("tests.integration.guarantees.result_handlers",), kafka=kafka, prefix=topic_prefix
-    )
-    nodes = cluster.up()["nodes"]
-    try:
-        with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
-            submit_spread(client, "doubled", [(number,) for number in range(200)]).wait(WITHIN_S)
-            processes, deadline = [psutil.Process(node["pid"]) for node in nodes], time.monotonic() + WITHIN_S
-            while True:
-                used = [usage(process, kafka) for process in processes]
-                if all(0 < links <= CONNECTIONS_MAX and threads <= THREADS_MAX for links, threads in used):
-                    break
-                assert time.monotonic() < deadline, used
-                time.sleep(0.5)
-    finally:
-        cluster.down()
+    cluster = clusters.start(3, ("tests.integration.guarantees.result_handlers",), prefix=topic_prefix)
+    nodes = cluster.nodes
+    client = cluster.client
+    submit_spread(client, "doubled", [(number,) for number in range(200)]).wait(WITHIN_S)
+    processes, deadline = [psutil.Process(node["pid"]) for node in nodes], time.monotonic() + WITHIN_S
+    while True:
+        used = [usage(process, kafka) for process in processes]
+        if all(0 < links <= CONNECTIONS_MAX and threads <= THREADS_MAX for links, threads in used):
+            break
+        assert time.monotonic() < deadline, used
+        time.sleep(0.5)
     admin = AdminClient({"bootstrap.servers": kafka})
     topics = [one for name, one in admin.list_topics(timeout=WITHIN_S).topics.items() if name.startswith(topic_prefix)]
     assert 0 < sum(len(topic.partitions) for topic in topics) <= PARTITIONS_MAX

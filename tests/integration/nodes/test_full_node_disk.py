@@ -11,8 +11,8 @@ import pytest
 
 from quorate import Unavailable
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.monitoring.health import health
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -30,12 +30,11 @@ def test_status_and_a_failed_submit_name_the_full_disk(kafka: str, topic_prefix:
 
 
 def fill_the_disk_of_a_node(kafka: str, prefix: str, folder: Path) -> None:
-    disk = folder / "node1"
-    disk.mkdir()
+    disk = folder / "cluster" / "node1"
+    disk.mkdir(parents=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=100m", "tmpfs", disk], check=True)
-    cluster = LocalCluster(folder, 1, ("tests.integration.guarantees.result_handlers",), kafka=kafka, prefix=prefix)
-    try:
-        [node] = cluster.up()["nodes"]
+    with Clusters(folder, kafka) as clusters:
+        [node] = clusters.start(1, ["tests.integration.guarantees.result_handlers"], prefix=prefix).nodes
         fill(disk / "filler")
         with Client(node["api"], timeout_s=5) as client:
             with pytest.raises(Unavailable, match="the disk is full"):
@@ -43,8 +42,6 @@ def fill_the_disk_of_a_node(kafka: str, prefix: str, folder: Path) -> None:
             assert any(line.startswith("disk: the disk is full") for line in health(client.nodes()).sentences)
             (disk / "filler").unlink()
             until(lambda: health(client.nodes()).is_well, "the node has recovered", WITHIN_S)
-    finally:
-        cluster.down()
 
 
 def fill(path: Path) -> None:

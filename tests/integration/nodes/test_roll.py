@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Clusters
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -22,15 +22,11 @@ def roll(*words: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
 
 
-def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(
-    kafka: str, topic_prefix: str, tmp_path: Path
-) -> None:
-    cluster = LocalCluster(
-        tmp_path / "here", 3, ("tests.integration.failed_tasks.settled_handlers",), kafka=kafka, prefix=topic_prefix
-    )
+def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(tmp_path: Path, clusters: Clusters) -> None:
+    cluster = clusters.start(3, ("tests.integration.failed_tasks.settled_handlers",))
     effects = tmp_path / "effects"
     effects.mkdir()
-    apis = ",".join(node["api"] for node in cluster.up()["nodes"])
+    apis = cluster.addresses
     cluster.leave()  # other processes will restart the nodes and become their parents
     is_over = threading.Event()
     try:
@@ -45,7 +41,7 @@ def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(
             load = threading.Thread(target=submit)
             load.start()
             # When
-            rolled = roll("--dir", str(tmp_path / "here"))
+            rolled = roll("--dir", cluster.directory)
             is_over.set()
             load.join()
             # Then
@@ -61,4 +57,3 @@ def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(
             assert "give --with COMMAND" in roll("--api", apis).stderr
     finally:
         is_over.set()
-        cluster.down()

@@ -8,11 +8,10 @@ from pathlib import Path
 import pytest
 
 from quorate import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
+from tests.clusters import Clusters
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.outbox.store import PatientClient, Store
-from tests.shared_broker import delete_topics, unique_prefix
 
 HANDLERS = ("tests.integration.outbox.outbox_handlers",)
 
@@ -20,13 +19,8 @@ HANDLERS = ("tests.integration.outbox.outbox_handlers",)
 @pytest.fixture(scope="package")
 def api(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[str]:
     """Start a node, and yield its API address."""
-    prefix = unique_prefix()
-    cluster = LocalCluster(tmp_path_factory.mktemp("outbox") / "cluster", 1, HANDLERS, kafka=kafka, prefix=prefix)
-    try:
-        yield cluster.up()["nodes"][0]["api"]
-    finally:
-        cluster.down()
-        delete_topics(kafka, prefix)
+    with Clusters(tmp_path_factory.mktemp("outbox"), kafka) as clusters:
+        yield clusters.start(1, HANDLERS).addresses
 
 
 @pytest.fixture(scope="package")

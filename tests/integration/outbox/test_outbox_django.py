@@ -18,10 +18,9 @@ from typing import Any
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.outbox import Outbox
+from tests.clusters import Clusters
 from tests.integration.outbox.store import Store
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -52,12 +51,10 @@ def test_a_flush_and_a_rolled_back_savepoint_discard_their_tasks(store: Store, o
 class Project:
     """The example, with a node that runs its handlers, its relay and its web server."""
 
-    def __init__(self, stack: ExitStack, folder: Path, kafka: str) -> None:
+    def __init__(self, stack: ExitStack, clusters: Clusters) -> None:
         self._stack = stack
         assert self._manage("migrate", "--verbosity", "0").wait(60) == 0
-        cluster = LocalCluster(folder, 1, ["shop.handlers"], kafka=kafka, prefix=new_prefix())
-        stack.callback(cluster.down)
-        os.environ["QUORATE_API"] = cluster.up()["nodes"][0]["api"]
+        os.environ["QUORATE_API"] = clusters.start(1, ["shop.handlers"]).addresses
         self._url = f"http://{free_addresses(1)[0]}/orders"
         self._python("-c", PATIENT_MANAGE, "runserver", "--noreload", self._url.split("/")[2])
         self.relay = self._manage("quorate_outbox")
@@ -87,12 +84,12 @@ class Project:
 
 
 @pytest.fixture
-def project(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
+def project(tmp_path: Path, clusters: Clusters, monkeypatch: pytest.MonkeyPatch) -> Iterator[Project]:
     monkeypatch.setenv("SHOP_DB", str(tmp_path / "shop.db"))
     monkeypatch.setenv("QUORATE_API", "127.0.0.1:1")  # the node is not there yet
     monkeypatch.chdir(EXAMPLE)  # where the node finds the handlers
     with ExitStack() as stack:
-        yield Project(stack, tmp_path / "cluster", kafka)
+        yield Project(stack, clusters)
 
 
 def test_the_example_ships_what_was_ordered(project: Project) -> None:

@@ -15,9 +15,8 @@ import pytest
 
 from quorate import Client
 from quorate.cluster.local.free_ports import free_ports
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.node_command import QUORATE
-from tests.shared_broker import new_prefix
+from tests.clusters import Cluster, Clusters
 from tests.waiting import until
 
 APP = "tests.integration.real_celery.store"
@@ -29,7 +28,7 @@ API_TOKEN = "a-token-for-the-application"
 @dataclass
 class StoreCluster:
     folder: Path
-    local: LocalCluster
+    local: Cluster
     client: Client
     environment: dict[str, str]
     workers_address: str
@@ -46,10 +45,6 @@ class StoreCluster:
     def release(self, name):
         (self.folder / name).write_text(name)
 
-    def cli(self, *words):
-        command = [*QUORATE, *words, "--dir", str(self.local.directory)]
-        return subprocess.run(command, capture_output=True, text=True, timeout=100, check=False)
-
     @contextmanager
     def remote_worker(self, queue, **variables):
         command = [*QUORATE, "worker", "--node", self.workers_address, "--name", "remote"]
@@ -64,9 +59,10 @@ class StoreCluster:
 
 
 @contextmanager
-def running(folder: Path, kafka: str, app) -> Iterator[StoreCluster]:
+def running(clusters: Clusters, app) -> Iterator[StoreCluster]:
     if shutil.which("redis-server") is None:
         pytest.skip("redis-server is not installed")
+    folder = clusters.folder
     redis_port, workers_port = free_ports(2)
     (folder / "notes").touch()
     shared = {
@@ -80,33 +76,27 @@ def running(folder: Path, kafka: str, app) -> Iterator[StoreCluster]:
         "node2": {"QUORATE_CELERY_QUEUES": "celery"},
         "node3": {"QUORATE_CELERY_QUEUES": "gpu", "STORE_CONCURRENCY": "2"},
     }
-    local = LocalCluster(
-        folder / "cluster",
+    local = clusters.plan(
+        3,
         celery_app=APP,
-        kafka=kafka,
-        prefix=new_prefix(),
         web=True,
         environment=lambda name: shared | own[name] | {"STORE_NODE": name, "CELERY_BROKER_URL": "quorate://"},
     )
     with ExitStack() as stack:
         command = ["redis-server", "--port", str(redis_port), "--bind", "127.0.0.1", "--save", ""]
         stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
-        nodes = local.plan()["nodes"]
-        stack.callback(local.down)
         local.up()
-        addresses = ",".join(node["api"] for node in nodes)
-        app.conf.update(broker_url=f"quorate://{addresses}", result_backend=shared["STORE_BACKEND"])
+        app.conf.update(broker_url=f"quorate://{local.addresses}", result_backend=shared["STORE_BACKEND"])
         # A result that is collected later would otherwise unsubscribe, and wait for Redis to come back.
         stack.callback(setattr, app.backend.result_consumer, "_pubsub", None)
         stack.callback(app.backend.result_consumer.stop)
         environment = shared | {"CELERY_BROKER_URL": app.conf.broker_url}
-        client = stack.enter_context(Client(addresses))
-        yield StoreCluster(folder, local, client, environment, f"127.0.0.1:{workers_port}", nodes[0]["web"])
+        yield StoreCluster(folder, local, local.client, environment, f"127.0.0.1:{workers_port}", local.nodes[0]["web"])
 
 
-@contextmanager
-def secured(like: StoreCluster, folder: Path, kafka: str) -> Iterator[StoreCluster]:
+def secured(like: StoreCluster, clusters: Clusters) -> StoreCluster:
     """Run one node that requires API tokens and has no Celery tasks of its own. It shares the result backend."""
+    folder = clusters.folder
     (folder / "tokens").write_text(f"submit shop {API_TOKEN}\n")
     (folder / "notes").touch()
     address = f"127.0.0.1:{free_ports(1)[0]}"
@@ -115,12 +105,8 @@ def secured(like: StoreCluster, folder: Path, kafka: str) -> Iterator[StoreClust
         "QUORATE_WORKERS_LISTEN": address,
         "QUORATE_WORKERS_TOKEN": TOKEN,
     }
-    local = LocalCluster(folder / "cluster", 1, kafka=kafka, prefix=new_prefix(), environment=lambda _: variables)
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("QUORATE_TOKEN", API_TOKEN)
-            (node,) = local.up()["nodes"]
-        own = {"CELERY_BROKER_URL": f"quorate://{node['api']}", "STORE_NOTES": str(folder / "notes")}
-        yield replace(like, folder=folder, local=local, environment=like.environment | own, workers_address=address)
-    finally:
-        local.down()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("QUORATE_TOKEN", API_TOKEN)
+        local = clusters.start(env=variables)
+    own = {"CELERY_BROKER_URL": f"quorate://{local.addresses}", "STORE_NOTES": str(folder / "notes")}
+    return replace(like, folder=folder, local=local, environment=like.environment | own, workers_address=address)

@@ -39,8 +39,8 @@ def store():
 
 
 @pytest.fixture(scope="module")
-def cluster(store, tmp_path_factory, kafka):
-    with running(tmp_path_factory.mktemp("store"), kafka, store.app) as started:
+def cluster(store, module_clusters):
+    with running(module_clusters, store.app) as started:
         yield started
 
 
@@ -208,15 +208,15 @@ def test_a_dead_task_is_found_and_retried_by_its_celery_id(cluster, store):
     result = store.needs_file.apply_async(["repair"], {"secret": "hunter2"}, kwargsrepr="{'secret': '***'}")
     assert isinstance(outcome(result), FileNotFoundError)
     assert dead_error(cluster, result).startswith("FAILURE: FileNotFoundError")
-    shown = cluster.cli("dead", "show", result.id).stdout
+    shown = cluster.local.run("dead", "show", result.id).stdout
     with urllib.request.urlopen(f"{cluster.web}/list/task?key={result.id}") as response:
         page = json.dumps(json.load(response))
     for text in (shown, page):
         assert all(part in text for part in ("store.needs_file@celery", result.id, "'repair'", "***", "Traceback"))
         assert "hunter2" not in text
-    assert result.id in cluster.cli("dead", "list").stdout
+    assert result.id in cluster.local.run("dead", "list").stdout
     cluster.release("repair")
-    assert cluster.cli("dead", "retry", result.id).returncode == 0
+    assert cluster.local.run("dead", "retry", result.id).returncode == 0
     until(lambda: store.app.AsyncResult(result.id).state == "SUCCESS", "the retry stores its result under the same ID")
     assert state_of(cluster, result) is TaskState.DONE
     assert len(cluster.notes("task_failure", result.id)) == 1
@@ -351,16 +351,16 @@ def test_a_remote_worker_takes_waiting_tasks_in_fresh_forks_of_one_import(cluste
         assert [one["node"] for one in cluster.notes(event)].count("remote") >= 4, event
 
 
-def test_a_worker_without_an_api_token_leaves_its_tasks_to_one_that_has_it(cluster, store, kafka, tmp_path, capfd):
-    with secured(cluster, tmp_path, kafka) as other:
-        url = other.environment["CELERY_BROKER_URL"]
-        with store.app.connection_for_write(url, transport_options={"token": API_TOKEN}) as connection:
-            result = store.add.apply_async([1, 2], connection=connection)
-        with other.remote_worker("celery"):
-            until(lambda: "needs an API token" in capfd.readouterr().err, "the worker names the cause")
-        assert result.state == "PENDING"
-        with other.remote_worker("celery", QUORATE_TOKEN=API_TOKEN):
-            assert outcome(result) == 3
+def test_a_worker_without_an_api_token_leaves_its_tasks_to_one_that_has_it(cluster, store, capfd, clusters):
+    other = secured(cluster, clusters)
+    url = other.environment["CELERY_BROKER_URL"]
+    with store.app.connection_for_write(url, transport_options={"token": API_TOKEN}) as connection:
+        result = store.add.apply_async([1, 2], connection=connection)
+    with other.remote_worker("celery"):
+        until(lambda: "needs an API token" in capfd.readouterr().err, "the worker names the cause")
+    assert result.state == "PENDING"
+    with other.remote_worker("celery", QUORATE_TOKEN=API_TOKEN):
+        assert outcome(result) == 3
 
 
 def test_worker_ready_is_sent_once_for_each_node_and_may_publish(cluster):

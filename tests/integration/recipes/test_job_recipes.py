@@ -13,9 +13,8 @@ from types import ModuleType
 import pytest
 
 from quorate import Client, DeadFilter, Refused, TaskState, testing
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import MemoryClient
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -39,13 +38,8 @@ def recipe(name: str) -> ModuleType:
 
 
 @pytest.fixture(scope="module")
-def client(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Client]:
-    cluster = LocalCluster(tmp_path_factory.mktemp("jobs"), 1, MODULES, kafka=kafka, prefix=new_prefix())
-    try:
-        with Client(cluster.up(WITHIN_S)["nodes"][0]["api"], timeout_s=WITHIN_S) as connected:
-            yield connected
-    finally:
-        cluster.down()
+def client(module_clusters: Clusters) -> Client:
+    return module_clusters.start(1, MODULES).client
 
 
 @pytest.fixture

@@ -17,12 +17,11 @@ from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPa
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from quorate import Client, DeadFilter
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.ordering.task_order import TASKS_PER_ORDER_MAX
 from quorate.executor import PAYLOAD_BYTES_MAX, encode_arguments
+from tests.clusters import Cluster, Clusters
 from tests.integration.recipes import witness_handlers
 from tests.integration.recipes.witness_handlers import HELD, Run, checksum, runs_in
-from tests.shared_broker import new_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -37,7 +36,7 @@ Record = tuple[bytes | None, bytes | None]  # a key and a value
 class Source:
     """A topic of the application, its bridges, and the file in which the handler records its runs."""
 
-    def __init__(self, kafka: str, topic: str, local: LocalCluster, stack: ExitStack) -> None:
+    def __init__(self, kafka: str, topic: str, local: Cluster, stack: ExitStack) -> None:
         self.kafka, self.topic, self.local, self.stack = kafka, topic, local, stack
         self.file = local.directory.parent / topic
         self.addresses = ",".join(node["api"] for node in local.plan()["nodes"])
@@ -114,25 +113,17 @@ class Source:
 
 
 @pytest.fixture(scope="module")
-def local(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[LocalCluster]:
-    folder = tmp_path_factory.mktemp("bridge")
-    cluster = LocalCluster(
-        folder / "cluster",
+def local(module_clusters: Clusters) -> Cluster:
+    folder = module_clusters.folder
+    return module_clusters.start(
         3,
         (witness_handlers.__name__, "examples.kafka_bridge"),
-        kafka=kafka,
-        prefix=new_prefix(),
         environment=lambda name: {"TEST_NODE": name, "TEST_WITNESS": str(folder)},
     )
-    try:
-        cluster.up(WITHIN_S)
-        yield cluster
-    finally:
-        cluster.down()
 
 
 @pytest.fixture
-def source(local: LocalCluster, kafka: str, topic_prefix: str) -> Iterator[Source]:
+def source(local: Cluster, kafka: str, topic_prefix: str) -> Iterator[Source]:
     with ExitStack() as stack:
         made = Source(kafka, f"{topic_prefix}-events", local, stack)
         made.create()

@@ -2,61 +2,32 @@
 
 from __future__ import annotations
 
-import os
 import re
-import signal
-import subprocess
-import sys
 import urllib.request
-from collections.abc import Iterator
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.client import Client
-from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.handlers.absent_handlers import FILE_NAME
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
+from tests.clusters import WORKERS_TOKEN, Clusters
 from tests.integration.standalone_executor.executor_harness import await_that
-from tests.shared_broker import new_prefix
 
 pytestmark = pytest.mark.timeout(120)
 
-ROOT = Path(__file__).parents[3]
-TOKEN = "a token that only this test knows"
+HANDLERS = ["tests.integration.guarantees.guarded_handlers"]
 WITHIN_S = 60.0
 
 
 class ClusterHarness:
     """A node that lacks the handlers under test, and the remote workers that provide them."""
 
-    def __init__(self, folder: Path, kafka: str, address: str) -> None:
-        self._address = address
-        self.cluster = LocalCluster(
-            folder / "cluster", 1, ("quorate.cluster.local.demo_handlers",), kafka=kafka, prefix=new_prefix(), web=True
-        )
-        (node,) = self.cluster.up()["nodes"]
-        self.client, self._web = Client(node["api"]), node["web"]
-        self.folder = folder / "lines"
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(1, HANDLERS, handlers_on="workers", web=True)
+        self.client, self._web = self.cluster.client, self.cluster.nodes[0]["web"]
+        self.folder = clusters.folder / "lines"
         self.folder.mkdir()
-        self.log = folder / "worker.log"
-        self._log = self.log.open("ab")
-        self.workers: list[subprocess.Popen[bytes]] = []
-
-    def start_worker(self, token: str = TOKEN) -> subprocess.Popen[bytes]:
-        command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", self._address]
-        worker = subprocess.Popen(
-            [*command, "--handlers", "tests.integration.guarantees.guarded_handlers"],
-            cwd=ROOT,
-            stdout=self._log,
-            stderr=self._log,
-            env={**os.environ, "QUORATE_WORKERS_TOKEN": token},
-        )
-        self.workers.append(worker)
-        return worker
 
     def submit(self, handler: str, how: str) -> int:
         return self.client.submit(handler, str(self.folder), how).key
@@ -75,29 +46,10 @@ class ClusterHarness:
         self.client.wait([key], WITHIN_S)
         return self.client.status(key).state
 
-    def close(self) -> None:
-        self.client.close()
-        for worker in self.workers:
-            worker.send_signal(signal.SIGTERM)
-        self.cluster.down()
-        for worker in self.workers:
-            worker.wait(20.0)
-        self._log.close()
-
 
 @pytest.fixture(scope="module")
-def harness(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[ClusterHarness]:
-    (address,) = free_addresses(1)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("QUORATE_WORKERS_LISTEN", address)
-        patch.setenv("QUORATE_WORKERS_TOKEN", TOKEN)
-        harness = ClusterHarness(tmp_path_factory.mktemp("workers"), kafka, address)
-    try:
-        harness.start_worker()
-        await_that(lambda: "once" in harness.client.nodes()[0].handlers, "no worker came", WITHIN_S)
-        yield harness
-    finally:
-        harness.close()
+def harness(module_clusters: Clusters) -> ClusterHarness:
+    return ClusterHarness(module_clusters)
 
 
 def test_a_task_runs_in_a_remote_worker_and_its_result_comes_back(harness: ClusterHarness) -> None:
@@ -124,11 +76,11 @@ def test_an_at_most_once_task_never_runs_again(harness: ClusterHarness) -> None:
 
 def test_a_worker_with_a_wrong_token_exits_with_the_reason(harness: ClusterHarness) -> None:
     wrong = "some other token of some length"
-    assert harness.start_worker(token=wrong).wait(WITHIN_S) == 2
-    said = harness.log.read_text()
+    assert harness.cluster.start_worker(QUORATE_WORKERS_TOKEN=wrong).wait(WITHIN_S) == 2
+    said = (harness.cluster.directory / "worker.log").read_text()
     assert "the worker's token is missing or wrong" in said
     assert wrong not in said
-    assert TOKEN not in said
+    assert WORKERS_TOKEN not in said
 
 
 def test_a_task_that_reaches_its_worker_too_late_has_expired(harness: ClusterHarness) -> None:
@@ -138,41 +90,35 @@ def test_a_task_that_reaches_its_worker_too_late_has_expired(harness: ClusterHar
 
 
 @pytest.mark.slow
-def test_workers_scale_from_zero_even_after_a_restart_of_the_node(
-    tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    (address,) = free_addresses(1)
-    monkeypatch.setenv("QUORATE_WORKERS_LISTEN", address)
-    monkeypatch.setenv("QUORATE_WORKERS_TOKEN", TOKEN)
-    with closing(ClusterHarness(tmp_path, kafka, address)) as harness:
-        # Given that the only worker has left
-        worker = harness.start_worker()
-        await_that((tmp_path / "cluster" / "node1" / FILE_NAME).exists, "no worker came")
-        worker.terminate()
-        worker.wait(WITHIN_S)
-        # When tasks are submitted before and after a restart
-        keys = [harness.submit("once", "")]
-        harness.cluster.restart_node("node1", timeout_s=WITHIN_S)
-        keys.append(harness.submit("once", ""))
-        with pytest.raises(Refused):
-            harness.submit("never_declared", "")
-        # Then an autoscaler sees work, and a new worker runs each task once
-        await_that(harness.work_left_s, "no work is reported")
-        harness.start_worker()
-        assert [harness.ended(key) for key in keys] == [TaskState.DONE] * 2
-        assert [harness.lines(key) for key in keys] == [["run-1", "effect"]] * 2
-        await_that(lambda: harness.work_left_s() == 0, "the workers could not scale back to zero")
-        assert sum(lane.started for lane in harness.client.nodes()[0].lanes) >= len(keys)
+def test_workers_scale_from_zero_even_after_a_restart_of_the_node(tmp_path: Path, clusters: Clusters) -> None:
+    harness = ClusterHarness(clusters)
+    # Given that the only worker has left
+    [worker] = harness.cluster.workers
+    await_that((tmp_path / "cluster" / "node1" / FILE_NAME).exists, "no worker came")
+    worker.terminate()
+    worker.wait(WITHIN_S)
+    # When tasks are submitted before and after a restart
+    keys = [harness.submit("once", "")]
+    harness.cluster.restart_node("node1", timeout_s=WITHIN_S)
+    keys.append(harness.submit("once", ""))
+    with pytest.raises(Refused):
+        harness.submit("never_declared", "")
+    # Then an autoscaler sees work, and a new worker runs each task once
+    await_that(harness.work_left_s, "no work is reported")
+    harness.cluster.start_worker()
+    assert [harness.ended(key) for key in keys] == [TaskState.DONE] * 2
+    assert [harness.lines(key) for key in keys] == [["run-1", "effect"]] * 2
+    await_that(lambda: harness.work_left_s() == 0, "the workers could not scale back to zero")
+    assert sum(lane.started for lane in harness.client.nodes()[0].lanes) >= len(keys)
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back
-@pytest.mark.slow
 def test_a_task_of_a_lost_worker_is_checked_and_not_rerun(harness: ClusterHarness) -> None:
     key = harness.submit("once", "hangs-after")
     await_that(lambda: any(line.startswith("pid") for line in harness.lines(key)), "it did not begin")
     # When the worker is killed
-    harness.workers[0].kill()
-    harness.start_worker()
+    harness.cluster.workers[0].kill()
+    harness.cluster.start_worker()
     # Then
     assert harness.ended(key) is TaskState.DONE
     assert [line for line in harness.lines(key) if "pid" not in line] == ["run-1", "effect", "check-True"]

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
-import sys
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from collections.abc import Callable
 from itertools import groupby
 from pathlib import Path
 
@@ -15,83 +12,58 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Cluster, Clusters
 from tests.integration.standalone_executor.executor_harness import await_that, is_alive
-from tests.shared_broker import new_prefix
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
-ROOT = Path(__file__).parents[3]
 WITHIN_S = 60.0
 
 
-class Fleet:
-    """Three nodes, each of which listens for remote workers."""
-
-    def __init__(self, folder: Path, kafka: str, patch: pytest.MonkeyPatch, stack: ExitStack) -> None:
-        self._patch, self._stack = patch, stack
-        modules, prefix = ("quorate.cluster.local.demo_handlers",), new_prefix()
-        self.cluster = LocalCluster(folder, 3, modules, kafka=kafka, prefix=prefix)
-        stack.callback(self.cluster.down)
-        patch.setenv("QUORATE_WORKERS_TOKEN", "a token that only this test knows")
-        patch.setenv("QUORATE_GRACE_S", "0")
-        nodes = self.cluster.plan()["nodes"]
-        self._addresses = dict(zip((node["name"] for node in nodes), free_addresses(3), strict=True))
-        for node in nodes:
-            self.start_node(node["name"])
-        self.apis = {node["name"]: node["api"] for node in self.cluster.up()["nodes"]}
-        self.client = stack.enter_context(Client(",".join(self.apis.values())))
-
-    def start_node(self, name: str, address: str = "") -> None:
-        self._patch.setenv("QUORATE_WORKERS_LISTEN", address or self._addresses[name])
-        self.cluster.start_node(name)
-
-    def start_worker(self, name: str) -> None:
-        command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", self._addresses[name]]
-        worker = subprocess.Popen([*command, "--handlers", f"{__package__}.outliving_handlers"], cwd=ROOT)
-        self._stack.callback(worker.wait)
-        self._stack.callback(worker.kill)
-        await_that(lambda: self._has_worker(name), f"no worker came to {name}", WITHIN_S)
-
-    def _has_worker(self, name: str) -> bool:
-        return any("step" in node.handlers for node in self.client.nodes() if node.name == name)
-
-
 @pytest.fixture
-def fleet(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fleet]:
-    with ExitStack() as stack:
-        yield Fleet(tmp_path / "cluster", kafka, monkeypatch, stack)
+def cluster(clusters: Clusters) -> Cluster:
+    """Start three nodes that have no worker yet."""
+    planned = clusters.plan(
+        3, [f"{__package__}.outliving_handlers"], handlers_on="workers", env={"QUORATE_GRACE_S": "0"}
+    )
+    planned.up()
+    return planned
 
 
-def killed(fleet: Fleet, name: str) -> None:
-    fleet.cluster.kill(name)
+def killed(cluster: Cluster, name: str) -> None:
+    cluster.kill(name)
 
 
-def killed_and_restarted(fleet: Fleet, name: str) -> None:
-    fleet.cluster.kill(name)
-    fleet.start_node(name, *free_addresses(1))  # where the worker cannot find it
+def killed_and_restarted(cluster: Cluster, name: str) -> None:
+    cluster.kill(name)
+    [cluster.workers_addresses[name]] = free_addresses(1)  # where the worker cannot find it
+    cluster.start_node(name)
 
 
-def stopped(fleet: Fleet, name: str) -> None:
-    (node,) = (node for node in fleet.cluster.describe()["nodes"] if node["name"] == name)
+def stopped(cluster: Cluster, name: str) -> None:
+    (node,) = (node for node in cluster.describe()["nodes"] if node["name"] == name)
     os.kill(node["pid"], signal.SIGTERM)
 
 
 @pytest.mark.parametrize("fault", [killed, killed_and_restarted, stopped])
-def test_runs_of_one_order_key_never_overlap(fleet: Fleet, tmp_path: Path, fault: Callable[[Fleet, str], None]) -> None:
+def test_runs_of_one_order_key_never_overlap(
+    cluster: Cluster, tmp_path: Path, fault: Callable[[Cluster, str], None]
+) -> None:
     # Given a follower whose worker runs the first of three ordered tasks, and an idle worker on another node
-    victim, other = (node.name for node in fleet.client.nodes() if not node.is_leader)
-    fleet.start_worker(victim)
-    with Client(fleet.apis[victim]) as client:  # the other nodes may not know the handler yet
+    victim, other = (node.name for node in cluster.client.nodes() if not node.is_leader)
+    cluster.start_worker(victim)
+    cluster.until_worker_of(victim)
+    with Client(cluster.apis[cluster.names.index(victim)]) as client:  # the other nodes may not know the handler yet
         ordered = client.options(order_key="account")
         keys = [ordered.submit("step", str(tmp_path), number).key for number in range(3)]
     runs = tmp_path / "runs"
     await_that(lambda: runs.exists() and runs.read_text(), "the first task did not start", WITHIN_S)
-    fleet.start_worker(other)
+    cluster.start_worker(other)
+    cluster.until_worker_of(other)
     # When
-    fault(fleet, victim)
+    fault(cluster, victim)
     for key in keys:
-        fleet.client.result(key, WITHIN_S)
+        cluster.client.result(key, WITHIN_S)
     # Then the first run wrote its last line before the second run began
     first_pid = int(runs.read_text().split()[0].partition(":")[2])
     await_that(lambda: not is_alive(first_pid), "the first run did not stop", WITHIN_S)

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from quorate import Client, Executor, TaskDead, TaskDied
-from quorate.cluster.local.local_cluster import LocalCluster
+from quorate import Executor, TaskDead, TaskDied
 from quorate.executor import ExecutorError, HandlerLoadError, Outcome, Status, Task, encode_arguments
 from quorate.executor.retries import is_shared
+from tests.clusters import Clusters
 from tests.contracts.runners.compiled import java_source
 from tests.integration.nodes.test_node_start import QUORATE
 from tests.integration.runners import hungry_handlers
@@ -85,24 +85,20 @@ def test_a_limit_below_what_the_imports_need_is_reported_at_startup(
 
 
 def test_the_node_and_its_other_tasks_survive(
-    tmp_path: Path, kafka: str, topic_prefix: str, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
 ) -> None:
     monkeypatch.setenv("QUORATE_WORKER_MEMORY_MB", str(LIMIT_MB))
-    cluster = LocalCluster(tmp_path / "cluster", 1, (hungry_handlers.__name__,), kafka=kafka, prefix=topic_prefix)
-    try:
-        [node] = cluster.up()["nodes"]
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            # Given a running task
-            other = client.submit("wait_for", str(tmp_path / "go"))
-            await_file(tmp_path / "go.started")
-            before = client.nodes()[0]
-            # When another task exceeds the limit
-            with pytest.raises(TaskDead) as failed:
-                client.submit("devour", 2 * LIMIT_MB).result(timeout_s=WITHIN_S)
-            # Then
-            assert re.search(REASON, str(failed.value))
-            (tmp_path / "go").touch()
-            assert other.result(timeout_s=WITHIN_S) in before.worker_pids
-            assert client.nodes()[0].pid == before.pid
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, (hungry_handlers.__name__,))
+    client = cluster.client
+    # Given a running task
+    other = client.submit("wait_for", str(tmp_path / "go"))
+    await_file(tmp_path / "go.started")
+    before = client.nodes()[0]
+    # When another task exceeds the limit
+    with pytest.raises(TaskDead) as failed:
+        client.submit("devour", 2 * LIMIT_MB).result(timeout_s=WITHIN_S)
+    # Then
+    assert re.search(REASON, str(failed.value))
+    (tmp_path / "go").touch()
+    assert other.result(timeout_s=WITHIN_S) in before.worker_pids
+    assert client.nodes()[0].pid == before.pid

@@ -10,8 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.local.local_cluster import LocalCluster
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -39,15 +38,11 @@ def test_django_tasks_run_in_memory() -> None:
 
 
 @pytest.mark.usefixtures("project")
-def test_django_tasks_run_on_a_cluster(tmp_path: Path, kafka: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    prefix = new_prefix()
-    cluster = LocalCluster(tmp_path / "cluster", 1, ["quorate.django_tasks"], kafka=kafka, prefix=prefix)
-    try:
-        monkeypatch.setenv("QUORATE_API", cluster.up()["nodes"][0]["api"])
-        run_cases("OnCluster")
-        run_cases("InNewProcess")
-    finally:
-        cluster.down()
+def test_django_tasks_run_on_a_cluster(monkeypatch: pytest.MonkeyPatch, clusters: Clusters) -> None:
+    cluster = clusters.start(1, ["quorate.django_tasks"])
+    monkeypatch.setenv("QUORATE_API", cluster.addresses)
+    run_cases("OnCluster")
+    run_cases("InNewProcess")
 
 
 def test_a_worker_without_settings_says_what_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -10,16 +10,15 @@ import psutil
 import pytest
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource  # type: ignore[attr-defined]
 
-from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.access.problems import KafkaProblems
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, repair_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import delay_topic, history_topic, results_topic
+from tests.clusters import Clusters
 from tests.integration.topics.test_topics import settings_of
 from tests.integration.topics.test_topics_owner import quorate
 from tests.waiting import until
@@ -66,33 +65,30 @@ def test_a_low_size_limit_and_broker_timestamps_are_repaired(kafka: str, topic_p
 
 
 def test_a_refused_result_is_reported_holds_up_no_other_and_is_stored_once_the_limit_is_raised(
-    kafka: str, topic_prefix: str, tmp_path: Path
+    kafka: str, topic_prefix: str, clusters: Clusters
 ) -> None:
     handlers, topic = ("tests.integration.guarantees.result_handlers",), results_topic(topic_prefix)
-    cluster = LocalCluster(tmp_path, 1, handlers, kafka=kafka, prefix=topic_prefix, web=True)
-    try:
-        [node] = cluster.up()["nodes"]
-        # The node sets this last when it checks its topics, and would otherwise raise the limit again.
-        until(lambda: settings_of(kafka, history_topic(topic_prefix))["retention.bytes"] != "-1", "topics are checked")
-        configure(kafka, topic, "max.message.bytes", "50000")
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            large, *small = client.submit_many("large", [("x", 200_000)] + [("y", 5000)] * 100)
-            assert [task.result(WITHIN_S) for task in small] == ["y" * 5000] * 100
+    cluster = clusters.start(1, handlers, prefix=topic_prefix, web=True)
+    [node] = cluster.nodes
+    # The node sets this last when it checks its topics, and would otherwise raise the limit again.
+    until(lambda: settings_of(kafka, history_topic(topic_prefix))["retention.bytes"] != "-1", "topics are checked")
+    configure(kafka, topic, "max.message.bytes", "50000")
+    client = cluster.client
+    large, *small = client.submit_many("large", [("x", 200_000)] + [("y", 5000)] * 100)
+    assert [task.result(WITHIN_S) for task in small] == ["y" * 5000] * 100
 
-            until(lambda: client.nodes()[0].problems, "the refusal is reported")
-            for command in ("status", "doctor"):
-                shown = quorate(command, "--api", node["api"])
-                assert shown.returncode == 1
-                assert f"Kafka: cannot write to {topic}: Broker: Message size too large" in shown.stdout
-            with urllib.request.urlopen(f"{node['web']}/metrics", timeout=WITHIN_S) as answer:
-                sample = 'quorate_problem{about="kafka",action="write",level="error",reason="MSG_SIZE_TOO_LARGE"} 1'
-                assert sample in answer.read().decode()
-            assert f"largest_key={large.key} " in (tmp_path / node["name"] / "node.log").read_text()
+    until(lambda: client.nodes()[0].problems, "the refusal is reported")
+    for command in ("status", "doctor"):
+        shown = quorate(command, "--api", node["api"])
+        assert shown.returncode == 1
+        assert f"Kafka: cannot write to {topic}: Broker: Message size too large" in shown.stdout
+    with urllib.request.urlopen(f"{node['web']}/metrics", timeout=WITHIN_S) as answer:
+        sample = 'quorate_problem{about="kafka",action="write",level="error",reason="MSG_SIZE_TOO_LARGE"} 1'
+        assert sample in answer.read().decode()
+    assert f"largest_key={large.key} " in (cluster.directory / node["name"] / "node.log").read_text()
 
-            configure(kafka, topic, "max.message.bytes", "1048588")
-            assert large.result(WITHIN_S) == "x" * 200_000
-    finally:
-        cluster.down()
+    configure(kafka, topic, "max.message.bytes", "1048588")
+    assert large.result(WITHIN_S) == "x" * 200_000
 
 
 def test_a_quota_is_named_as_a_warning(kafka: str, topic_prefix: str) -> None:
@@ -114,26 +110,25 @@ def test_a_quota_is_named_as_a_warning(kafka: str, topic_prefix: str) -> None:
         producer.stop()
 
 
-def test_status_names_kafka_while_the_broker_is_frozen(kafka_parts: None, tmp_path: Path) -> None:
+def test_status_names_kafka_while_the_broker_is_frozen(tmp_path: Path, clusters: Clusters) -> None:
     broker, handlers = DevBroker(tmp_path / "broker"), ("tests.integration.guarantees.result_handlers",)
-    cluster = LocalCluster(tmp_path / "cluster", 1, handlers, kafka=broker.bootstrap)
+    cluster = clusters.plan(1, handlers, kafka=broker.bootstrap, prefix="quorate")
     try:
         broker.start()
         [node] = cluster.up()["nodes"]
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
+        client = cluster.client
 
-            def failing() -> set[str]:
-                return {one.action for one in client.nodes()[0].problems if one.is_wrong}
+        def failing() -> set[str]:
+            return {one.action for one in client.nodes()[0].problems if one.is_wrong}
 
-            psutil.Process(broker.pid).suspend()
-            try:
-                until(lambda: "connect" in failing(), "the outage is reported", WITHIN_S)
-                shown = quorate("status", "--api", node["api"])
-            finally:
-                psutil.Process(broker.pid).resume()
-            assert shown.returncode == 1
-            assert f"Kafka: cannot connect: no broker answers at {broker.bootstrap}" in shown.stdout
-            until(lambda: not failing(), "the outage is over", WITHIN_S)
+        psutil.Process(broker.pid).suspend()
+        try:
+            until(lambda: "connect" in failing(), "the outage is reported", WITHIN_S)
+            shown = quorate("status", "--api", node["api"])
+        finally:
+            psutil.Process(broker.pid).resume()
+        assert shown.returncode == 1
+        assert f"Kafka: cannot connect: no broker answers at {broker.bootstrap}" in shown.stdout
+        until(lambda: not failing(), "the outage is over", WITHIN_S)
     finally:
-        cluster.down()
         broker.stop()

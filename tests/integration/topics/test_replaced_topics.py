@@ -22,7 +22,6 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
 from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.node.results.floors import DELETED_FLOOR_KEY
@@ -41,6 +40,7 @@ from quorate.cluster.values.log.topics import (
 )
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter, TaskFilter
+from tests.clusters import Clusters
 from tests.integration.dispatch.scanned_log import ScannedLog, commit, committed, store
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.topics.test_topics import settings_of
@@ -172,78 +172,74 @@ def block_the_order(client: Client, folder: Path, kafka: str, prefix: str) -> No
     until(lambda: head.key in record_keys(kafka, list(delay_topics(prefix)), WITHIN_S), "its retry is stored")
 
 
-def test_tasks_run_after_all_topics_were_replaced_under_running_nodes(kafka_parts: None, tmp_path: Path) -> None:
+def test_tasks_run_after_all_topics_were_replaced_under_running_nodes(tmp_path: Path, clusters: Clusters) -> None:
     broker = DevBroker(tmp_path / "broker", properties={"auto.create.topics.enable": "true", "num.partitions": "1"})
     topics, kafka = [*all_topics("quorate"), owner_topic("quorate")], broker.bootstrap
-    cluster = LocalCluster(tmp_path / "cluster", 2, HANDLERS, kafka=kafka)
+    cluster = clusters.plan(2, HANDLERS, kafka=kafka, prefix="quorate")
     try:
         # Given topics whose leader epochs are higher than those of new topics
         broker.start()
         ensure_topics(kafka, topics)
         broker.restart()
         nodes = cluster.up()["nodes"]
-        with Client(",".join(node["api"] for node in nodes), timeout_s=WITHIN_S) as client:
-            run_every_kind_of_task(client, tmp_path, 30)
-            old_result = client.submit("doubled", 1)
-            assert old_result.result(WITHIN_S) == 2
-            block_the_order(client, tmp_path, kafka, "quorate")
-            lost = client.submit("nothing", delay_s=3600, unique="once", unique_for_s=0)
+        client = cluster.client
+        run_every_kind_of_task(client, tmp_path, 30)
+        old_result = client.submit("doubled", 1)
+        assert old_result.result(WITHIN_S) == 2
+        block_the_order(client, tmp_path, kafka, "quorate")
+        lost = client.submit("nothing", delay_s=3600, unique="once", unique_for_s=0)
 
-            # When they are replaced faster than the nodes can notice, then
-            for node in nodes:
-                os.kill(node["pid"], signal.SIGSTOP)
-            delete(kafka, topics)
-            create(kafka, topics, partitions_max=4)
-            for node in nodes:
-                os.kill(node["pid"], signal.SIGCONT)
-            run_every_kind_of_task(client, tmp_path, 100)
-            until(lambda: settings_of(kafka, tasks_topic("quorate"))["retention.ms"] == "-1", "retention is off")
-            until(TopicOwner(kafka, "quorate").read, "the owner is recorded again")
-            client.cancel([lost.key])
-            assert client.submit("doubled", 5, unique="once").result(WITHIN_S) == 10
+        # When they are replaced faster than the nodes can notice, then
+        for node in nodes:
+            os.kill(node["pid"], signal.SIGSTOP)
+        delete(kafka, topics)
+        create(kafka, topics, partitions_max=4)
+        for node in nodes:
+            os.kill(node["pid"], signal.SIGCONT)
+        run_every_kind_of_task(client, tmp_path, 100)
+        until(lambda: settings_of(kafka, tasks_topic("quorate"))["retention.ms"] == "-1", "retention is off")
+        until(TopicOwner(kafka, "quorate").read, "the owner is recorded again")
+        client.cancel([lost.key])
+        assert client.submit("doubled", 5, unique="once").result(WITHIN_S) == 10
 
-            # And a node that starts later does not mistake a deleted result for None
-            until(lambda: has_floor(kafka), "the floor is published")
-            cluster.restart_node(nodes[0]["name"], timeout_s=WITHIN_S)
-            cluster.up()  # waits until the node is ready
-            with Client(nodes[0]["api"], timeout_s=WITHIN_S) as restarted, pytest.raises(ResultGone):
-                restarted.result(old_result.key, WITHIN_S)
+        # And a node that starts later does not mistake a deleted result for None
+        until(lambda: has_floor(kafka), "the floor is published")
+        cluster.restart_node(nodes[0]["name"], timeout_s=WITHIN_S)
+        cluster.up()  # waits until the node is ready
+        with Client(nodes[0]["api"], timeout_s=WITHIN_S) as restarted, pytest.raises(ResultGone):
+            restarted.result(old_result.key, WITHIN_S)
 
-            # When they stay deleted, then the nodes say so, and their writes do not bring them back
-            delete(kafka, topics)
-            with Client(nodes[0]["api"], timeout_s=2) as impatient, pytest.raises(Exception, match="Kafka"):
-                impatient.submit("nothing")
-            until(lambda: "Kafka: cannot find" in "".join(health(client.nodes()).sentences), "status names the topics")
-            assert existing(kafka).isdisjoint(topics)
-            create(kafka, topics)
-            run_every_kind_of_task(client, tmp_path, 10)
-            until(lambda: health(client.nodes()).is_well, "the cluster is healthy")
+        # When they stay deleted, then the nodes say so, and their writes do not bring them back
+        delete(kafka, topics)
+        with Client(nodes[0]["api"], timeout_s=2) as impatient, pytest.raises(Exception, match="Kafka"):
+            impatient.submit("nothing")
+        until(lambda: "Kafka: cannot find" in "".join(health(client.nodes()).sentences), "status names the topics")
+        assert existing(kafka).isdisjoint(topics)
+        create(kafka, topics)
+        run_every_kind_of_task(client, tmp_path, 10)
+        until(lambda: health(client.nodes()).is_well, "the cluster is healthy")
     finally:
-        cluster.down()
         broker.stop()
 
 
 def test_order_and_debounce_keys_continue_after_the_topics_were_replaced_while_the_node_was_stopped(
-    kafka: str, topic_prefix: str, tmp_path: Path
+    kafka: str, topic_prefix: str, tmp_path: Path, clusters: Clusters
 ) -> None:
-    cluster = LocalCluster(tmp_path, 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
-    try:
-        [node] = cluster.up()["nodes"]
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            block_the_order(client, tmp_path, kafka, topic_prefix)
-            client.pause("handler:doubled")
-            client.options(debounce_key="doc", max_delay_s=0.001).submit("doubled", 1)  # its deadline will close it
-            until(lambda: list(tmp_path.rglob(FILE_NAME)), "the topic IDs are stored")
-            cluster.kill(node["name"])
-            delete(kafka, all_topics(topic_prefix))
-            cluster.restart_node(node["name"], timeout_s=WITHIN_S)
-            cluster.up()  # waits until the node is ready
-            debounced = client.options(debounce_key="doc").submit("doubled", 3)
-            client.resume("handler:doubled")
-            assert client.options(order_key="account").submit("doubled", 2).result(WITHIN_S) == 4
-            assert debounced.result(WITHIN_S) == 6
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, HANDLERS, prefix=topic_prefix)
+    [node] = cluster.nodes
+    client = cluster.client
+    block_the_order(client, tmp_path, kafka, topic_prefix)
+    client.pause("handler:doubled")
+    client.options(debounce_key="doc", max_delay_s=0.001).submit("doubled", 1)  # its deadline will close it
+    until(lambda: list(tmp_path.rglob(FILE_NAME)), "the topic IDs are stored")
+    cluster.kill(node["name"])
+    delete(kafka, all_topics(topic_prefix))
+    cluster.restart_node(node["name"], timeout_s=WITHIN_S)
+    cluster.up()  # waits until the node is ready
+    debounced = client.options(debounce_key="doc").submit("doubled", 3)
+    client.resume("handler:doubled")
+    assert client.options(order_key="account").submit("doubled", 2).result(WITHIN_S) == 4
+    assert debounced.result(WITHIN_S) == 6
 
 
 def has_floor(kafka: str) -> bool:

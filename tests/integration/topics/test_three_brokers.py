@@ -9,13 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.topics import topic_admin
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.log.topics import all_topics
+from tests.clusters import Clusters
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -62,30 +61,21 @@ def test_topics_get_three_replicas_even_if_one_broker_starts_first(
 
 @pytest.mark.alone
 def test_no_task_is_lost_when_a_broker_dies(
-    trio: Trio, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    trio: Trio, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
 ) -> None:
     monkeypatch.setenv("QUORATE_ACKS", "all")
     for broker in trio.brokers:
         broker.start()
     effects = tmp_path / "effects"
     effects.mkdir()
-    cluster = LocalCluster(
-        tmp_path / "cluster",
-        3,
-        ("tests.integration.failed_tasks.settled_handlers",),
-        kafka=trio.address,
-        prefix=topic_prefix,
-    )
-    try:
-        with Client(",".join(node["api"] for node in cluster.up()["nodes"]), timeout_s=WITHIN_S) as client:
-            # When one dies while tasks are submitted and run
-            keys = [one.key for one in client.submit_many("works", [(str(effects),)] * (TASKS // 2))]
-            trio.brokers[1].kill()
-            keys += [one.key for one in client.submit_many("works", [(str(effects),)] * (TASKS - TASKS // 2))]
-            # Then
-            deadline = time.monotonic() + WITHIN_S
-            while (left := set(keys) - {int(file.name) for file in effects.iterdir()}) and time.monotonic() < deadline:
-                time.sleep(0.2)
-            assert left == set()
-    finally:
-        cluster.down()
+    cluster = clusters.start(3, ("tests.integration.failed_tasks.settled_handlers",), kafka=trio.address)
+    client = cluster.client
+    # When one dies while tasks are submitted and run
+    keys = [one.key for one in client.submit_many("works", [(str(effects),)] * (TASKS // 2))]
+    trio.brokers[1].kill()
+    keys += [one.key for one in client.submit_many("works", [(str(effects),)] * (TASKS - TASKS // 2))]
+    # Then
+    deadline = time.monotonic() + WITHIN_S
+    while (left := set(keys) - {int(file.name) for file in effects.iterdir()}) and time.monotonic() < deadline:
+        time.sleep(0.2)
+    assert left == set()

@@ -23,12 +23,12 @@ from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import kafka_jars
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.topics.topic_review import TopicReview
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics, require_safe_topics
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.log.topics import delay_topics, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
+from tests.clusters import Clusters
 from tests.integration.nodes.test_node_start import node
 from tests.integration.topics.test_topics import settings_of
 from tests.waiting import until
@@ -71,16 +71,15 @@ def is_kept_forever(kafka: str, topic: str) -> bool:
     return KEPT_FOREVER.items() <= settings_of(kafka, topic).items()
 
 
-def test_a_node_runs_tasks_without_the_settings_that_only_save_disk(managed: DevBroker, tmp_path: Path) -> None:
+def test_a_node_runs_tasks_without_the_settings_that_only_save_disk(
+    managed: DevBroker, tmp_path: Path, clusters: Clusters
+) -> None:
     kafka = managed.bootstrap
-    cluster = LocalCluster(tmp_path / "cluster", 1, kafka=kafka, prefix="minimum")
-    try:
-        [started] = cluster.up()["nodes"]
-        with Client(started["api"], timeout_s=WITHIN_S) as client:
-            client.submit("count_syntax", __file__, str(tmp_path / "counts")).result(timeout_s=WITHIN_S)
-            assert [machine.topics for machine in client.machines()] == [()], "`quorate doctor` would complain"
-    finally:
-        cluster.down()
+    cluster = clusters.start(1, kafka=kafka, prefix="minimum")
+    [started] = cluster.nodes
+    with Client(started["api"], timeout_s=WITHIN_S) as client:
+        client.submit("count_syntax", __file__, str(tmp_path / "counts")).result(timeout_s=WITHIN_S)
+        assert [machine.topics for machine in client.machines()] == [()], "`quorate doctor` would complain"
     for topic in ("minimum.tasks", "minimum.dead", *delay_topics("minimum")):
         assert is_kept_forever(kafka, topic)
     assert all(one.is_good for one in survey(kafka, "minimum", nodes=1))

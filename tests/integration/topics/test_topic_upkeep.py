@@ -12,10 +12,10 @@ from quorate.cluster.chaos.injection.proxy import Proxy
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.node.topics.topic_upkeep import adjust_topics
 from quorate.cluster.values.log.topics import PARTITIONS, dead_topic, keyed_topics, results_topic, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
+from tests.clusters import Clusters
 from tests.integration.guarantees.test_results import Reader
 from tests.integration.topics.test_topics import settings_of
 from tests.waiting import until
@@ -54,20 +54,15 @@ def test_retention_is_set_when_kafka_is_back(kafka, topic_prefix, tmp_path, capl
 
 
 def test_a_non_voting_node_that_creates_the_topics_does_not_count_itself_as_a_voter(
-    kafka, topic_prefix, tmp_path
+    kafka, topic_prefix, clusters: Clusters
 ) -> None:
-    cluster = LocalCluster(
-        tmp_path, 4, ("tests.integration.dispatch.ordered_handlers",), kafka=kafka, prefix=topic_prefix, voters=3
-    )
+    cluster = clusters.plan(4, ("tests.integration.dispatch.ordered_handlers",), prefix=topic_prefix, voters=3)
     admin, topic = AdminClient({"bootstrap.servers": kafka, "log_level": 0}), tasks_topic(topic_prefix)
 
     def partitions() -> int:
         found = admin.list_topics(timeout=30).topics.get(topic)
         return 0 if found is None else len(found.partitions)
 
-    try:
-        cluster.start_node(cluster.plan()["nodes"][3]["name"])
-        until(lambda: partitions() > 0, "the task topic exists")
-        assert partitions() == PARTITIONS
-    finally:
-        cluster.down()
+    cluster.start_node(cluster.plan()["nodes"][3]["name"])
+    until(lambda: partitions() > 0, "the task topic exists")
+    assert partitions() == PARTITIONS

@@ -24,10 +24,10 @@ from quorate.cluster.kafka.topics.topic_rules import SEGMENT_BYTES, unmet_settin
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import find_java, kafka_jars
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic, tasks_topic
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
@@ -123,7 +123,7 @@ def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_pre
 
 
 @pytest.mark.slow  # a broker and a cluster of its own
-def test_metadata_requests_do_not_auto_create_topics(kafka_parts: None, topic_prefix: str, tmp_path: Path) -> None:
+def test_metadata_requests_do_not_auto_create_topics(topic_prefix: str, tmp_path: Path, clusters: Clusters) -> None:
     broker = DevBroker(tmp_path / "broker", properties={"auto.create.topics.enable": "true", "num.partitions": "1"})
     kafka = broker.start()
     try:
@@ -132,13 +132,10 @@ def test_metadata_requests_do_not_auto_create_topics(kafka_parts: None, topic_pr
         assert [
             name for name in AdminClient({"bootstrap.servers": kafka}).list_topics(timeout=10).topics if "." in name
         ] == []
-        cluster = LocalCluster(tmp_path / "cluster", 2, kafka=kafka, prefix=topic_prefix)
-        try:
-            [node, _] = cluster.up()["nodes"]
-            with Client(node["api"], timeout_s=30) as client:
-                client.submit("count_syntax", str(tmp_path), str(tmp_path / "counts"))
-        finally:
-            cluster.down()
+        cluster = clusters.start(2, kafka=kafka, prefix=topic_prefix)
+        [node, _] = cluster.nodes
+        with Client(node["api"], timeout_s=30) as client:
+            client.submit("count_syntax", str(tmp_path), str(tmp_path / "counts"))
         # Then every topic has the settings that nodes require
         assert run_topics(kafka, topic_prefix, "--commands") == ""
     finally:

@@ -21,13 +21,14 @@ from quorate.cluster.kafka.queries.search import open_search
 from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
-from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
+from quorate.cluster.local.local_cluster import LocalClusterError
 from quorate.cluster.node.recovery.topics_owner import RUNNING_S
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
+from tests.clusters import Cluster, Clusters
 from tests.deleted_records import delete_below
 from tests.waiting import restart_timeout, until
 
@@ -58,7 +59,7 @@ def retention_of(kafka: str, topic: str) -> str:
     return str(found.result(WITHIN_S)["retention.ms"].value)
 
 
-def refusal_of(cluster: LocalCluster) -> str:
+def refusal_of(cluster: Cluster) -> str:
     try:
         with pytest.raises(LocalClusterError, match=r"belong to another cluster.* --prefix") as refused:
             cluster.up()
@@ -103,28 +104,25 @@ def test_a_node_of_an_earlier_version_counts_as_a_group_member(kafka: str, topic
 
 
 def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_named(
-    kafka: str, topic_prefix: str, tmp_path: Path
+    kafka: str, topic_prefix: str, tmp_path: Path, clusters: Clusters
 ) -> None:
-    def second(token: str = "") -> LocalCluster:
-        options = {"kafka": kafka, "prefix": topic_prefix, "result_ttl_s": 5.0, "take_over_topics": token}
-        return LocalCluster(tmp_path / "second", 1, HANDLERS, **options)
+    def second(token: str = "") -> Cluster:
+        return clusters.plan(1, HANDLERS, name="second", prefix=topic_prefix, result_ttl_s=5.0, take_over_topics=token)
 
-    first = LocalCluster(tmp_path / "first", 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
+    first = clusters.plan(1, HANDLERS, name="first", prefix=topic_prefix)
     effects = tmp_path / "effects"
     effects.mkdir()
     [node] = first.up()["nodes"]
-    try:
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            client.submit("works", str(effects)).result(WITHIN_S)
-            # While the owner runs, even the token is refused
-            [token] = re.findall(r"--take-over-topics (\S+)", refusal_of(second()))
-            assert "which is running" in refusal_of(second(token))
-            key = client.submit("works", str(effects)).result(WITHIN_S)
-            assert (effects / str(key)).exists()
-            client.pause("handler:works")
-            waiting = client.submit("works", str(effects)).key
-    finally:
-        first.down()
+    with Client(node["api"], timeout_s=WITHIN_S) as client:
+        client.submit("works", str(effects)).result(WITHIN_S)
+        # While the owner runs, even the token is refused
+        [token] = re.findall(r"--take-over-topics (\S+)", refusal_of(second()))
+        assert "which is running" in refusal_of(second(token))
+        key = client.submit("works", str(effects)).result(WITHIN_S)
+        assert (effects / str(key)).exists()
+        client.pause("handler:works")
+        waiting = client.submit("works", str(effects)).key
+    first.down()
 
     # While it is stopped, a node without the token is refused and changes nothing
     def traces() -> object:
@@ -142,50 +140,40 @@ def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_nam
     assert traces() == before
     assert not (effects / str(waiting)).exists()
     # With the token it takes over
-    try:
-        taken = quorate("up", "--dir", tmp_path / "second", "--take-over-topics", token)
-        assert taken.returncode == 0, taken.stderr
-        until((effects / str(waiting)).exists, "the queued task has not run")
-    finally:
-        second().down()
+    taken = quorate("up", "--dir", tmp_path / "second", "--take-over-topics", token)
+    assert taken.returncode == 0, taken.stderr
+    until((effects / str(waiting)).exists, "the queued task has not run")
 
 
 def test_topics_without_an_owner_record_stay_with_the_ledger_that_used_them(
-    kafka: str, topic_prefix: str, tmp_path: Path
+    kafka: str, topic_prefix: str, tmp_path: Path, clusters: Clusters
 ) -> None:
     # Given used topics without an owner record, as version 0.1 left them
-    old = LocalCluster(tmp_path / "old", 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
+    old = clusters.plan(1, HANDLERS, name="old", prefix=topic_prefix)
     [node] = old.up()["nodes"]
-    try:
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            delayed = client.options(delay_s=3600).submit("works", str(tmp_path)).key
-        old.down()
-        topic = owner_topic(topic_prefix)
-        delete_below(kafka, {(topic, 0): ends_of(kafka, topic)[0][1]})
-        # Then a new ledger is refused, and the old one goes on without reporting a loss
-        new = LocalCluster(tmp_path / "new", 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
-        assert "--take-over-topics unowned" in refusal_of(new)
-        old.up()
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            assert client.status(delayed).state is TaskState.DELAYED
-        owner = TopicOwner(kafka, topic_prefix).read()
-        assert owner is not None
-        assert (owner.nodes, owner.loss) == ((node["peer"],), None)
-    finally:
-        old.down()
+    with Client(node["api"], timeout_s=WITHIN_S) as client:
+        delayed = client.options(delay_s=3600).submit("works", str(tmp_path)).key
+    old.down()
+    topic = owner_topic(topic_prefix)
+    delete_below(kafka, {(topic, 0): ends_of(kafka, topic)[0][1]})
+    # Then a new ledger is refused, and the old one goes on without reporting a loss
+    new = clusters.plan(1, HANDLERS, name="new", prefix=topic_prefix)
+    assert "--take-over-topics unowned" in refusal_of(new)
+    old.up()
+    with Client(node["api"], timeout_s=WITHIN_S) as client:
+        assert client.status(delayed).state is TaskState.DELAYED
+    owner = TopicOwner(kafka, topic_prefix).read()
+    assert owner is not None
+    assert (owner.nodes, owner.loss) == ((node["peer"],), None)
 
 
 def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_keys_or_effects(
-    kafka: str, topic_prefix: str, tmp_path: Path
+    tmp_path: Path, clusters: Clusters
 ) -> None:
     # Given tasks that have run, others that wait, and no ledger any more
     effects = tmp_path / "effects"
     effects.mkdir()
-
-    def cluster() -> LocalCluster:
-        return LocalCluster(tmp_path / "cluster", 1, HANDLERS, kafka=kafka, prefix=topic_prefix)
-
-    lost = cluster()
+    lost = clusters.plan(1, HANDLERS)
     [node] = lost.up()["nodes"]
     with Client(node["api"], timeout_s=WITHIN_S) as client:
         done = [one.key for one in client.submit_many("works", [(str(effects),)] * 20)]
@@ -212,33 +200,29 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
     lost.down()
     shutil.rmtree(node["data_dir"])
     # When
-    anew = cluster()
-    try:
-        started = quorate("up", "--dir", anew.directory)
-        assert started.returncode == 0, started.stderr
-        status = quorate("status", "--dir", anew.directory)
-        assert status.returncode == 0
-        for said in (started.stderr, status.stdout):
-            assert "the ledger was lost" in said
-            assert "schedules, limits" in said
-        with Client(node["api"], timeout_s=WITHIN_S) as client:
-            fresh = client.submit("works", str(effects))
-            # Then
-            assert fresh.result(WITHIN_S) == fresh.key > debounced > max(waiting)
-            deadline = time.monotonic() + WITHIN_S
-            while not {int(file.name) for file in effects.iterdir()} >= {*done, *waiting}:
-                assert time.monotonic() < deadline, "not all that waited has run"
-                time.sleep(0.05)
-            client.wait([begun, debounced], WITHIN_S)
-            assert [file.name for file in edits.iterdir()] == [str(debounced)]
-            words = (effects / str(begun)).read_text().split()
-            assert [word for word in words if "pid" not in word] == ["run-1", "effect", "check-True"]
-            assert {one.state for one in client.statuses([*done, no_result])} == {TaskState.DONE}
-            assert client.result(done[0]) == done[0]
-            states = [one.state for one in client.statuses([cancelled, delayed, dead])]
-            assert states == [TaskState.CANCELLED, TaskState.DELAYED, TaskState.DEAD]
-            assert [one.key for page in client.dead(DeadFilter()) for one in page.tasks] == [dead]
-            assert client.options(debounce_key="later").submit("works", str(effects)).result(WITHIN_S) == editing
-            assert "lost with the ledger" in (client.status(1).error or "")  # no task had this key
-    finally:
-        anew.down()
+    started = quorate("up", "--dir", lost.directory)
+    assert started.returncode == 0, started.stderr
+    status = quorate("status", "--dir", lost.directory)
+    assert status.returncode == 0
+    for said in (started.stderr, status.stdout):
+        assert "the ledger was lost" in said
+        assert "schedules, limits" in said
+    with Client(node["api"], timeout_s=WITHIN_S) as client:
+        fresh = client.submit("works", str(effects))
+        # Then
+        assert fresh.result(WITHIN_S) == fresh.key > debounced > max(waiting)
+        deadline = time.monotonic() + WITHIN_S
+        while not {int(file.name) for file in effects.iterdir()} >= {*done, *waiting}:
+            assert time.monotonic() < deadline, "not all that waited has run"
+            time.sleep(0.05)
+        client.wait([begun, debounced], WITHIN_S)
+        assert [file.name for file in edits.iterdir()] == [str(debounced)]
+        words = (effects / str(begun)).read_text().split()
+        assert [word for word in words if "pid" not in word] == ["run-1", "effect", "check-True"]
+        assert {one.state for one in client.statuses([*done, no_result])} == {TaskState.DONE}
+        assert client.result(done[0]) == done[0]
+        states = [one.state for one in client.statuses([cancelled, delayed, dead])]
+        assert states == [TaskState.CANCELLED, TaskState.DELAYED, TaskState.DEAD]
+        assert [one.key for page in client.dead(DeadFilter()) for one in page.tasks] == [dead]
+        assert client.options(debounce_key="later").submit("works", str(effects)).result(WITHIN_S) == editing
+        assert "lost with the ledger" in (client.status(1).error or "")  # no task had this key

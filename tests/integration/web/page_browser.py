@@ -13,10 +13,8 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Page, sync_playwright
 
-from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.values.configuration.api_roles import read_callers
 from quorate.cluster.values.formats.envelope import CLAIMED, Envelope, encode_key
 from quorate.cluster.values.log.topics import tasks_topic
@@ -26,9 +24,9 @@ from quorate.cluster.web.app import WebApp
 from quorate.cluster.web.page_access import PageAccess
 from quorate.cluster.web.web_server import WebServer
 from quorate.executor import encode_arguments
+from tests.clusters import Clusters
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.shared_broker import new_prefix
 from tests.waiting import WITHIN_S
 
 HANDLERS = ("tests.integration.web.page_handlers",)
@@ -69,19 +67,15 @@ def chromium() -> Iterator[Browser]:
 class Shop:
     """A three-node cluster with a shop's handlers. `pages` holds the web UI URLs by node name."""
 
-    def __init__(self, folder: Path, kafka: str) -> None:
-        self.prefix = new_prefix()
-        self.cluster = LocalCluster(folder / "cluster", 3, HANDLERS, kafka=kafka, prefix=self.prefix, web=True)
-        try:
-            described = self.cluster.up()["nodes"]
-        except BaseException:
-            self.cluster.down()
-            raise
+    def __init__(self, clusters: Clusters) -> None:
+        self.cluster = clusters.start(3, HANDLERS, web=True)
+        self.prefix = self.cluster.prefix
+        described = self.cluster.nodes
         self.pages = {node["name"]: str(node["web"]) for node in described}
         self.logs = {node["name"]: Path(node["data_dir"]) / "node.log" for node in described}
-        self.apis = [str(node["api"]) for node in described]
-        self.client = Client(",".join(self.apis))
-        self._folder, self._kafka = folder, kafka
+        self.apis = self.cluster.apis
+        self.client = self.cluster.client
+        self._folder, self._kafka = clusters.folder, clusters.kafka
 
     def die(self, *files: str) -> list[int]:
         """Create one dead task per file, and return their keys."""
@@ -112,10 +106,6 @@ class Shop:
             return keys
         finally:
             producer.stop()
-
-    def close(self) -> None:
-        self.client.close()
-        self.cluster.down()
 
 
 def confirm(page: Page, word: str) -> None:

@@ -10,6 +10,7 @@ import time
 from pathlib import Path
 
 from quorate.cluster.local.dev_broker import DevBroker
+from tests.clusters import Clusters
 from tests.integration.web.page_browser import Shop, chromium
 
 WORK_S = 240.0
@@ -20,12 +21,10 @@ def main(folder: Path) -> None:
     with tempfile.TemporaryDirectory() as place:
         broker = DevBroker(Path(place) / "broker")
         try:
-            shop = Shop(Path(place), broker.start())
-            try:
+            with Clusters(Path(place), broker.start()) as clusters:
+                shop = Shop(clusters)
                 _work(shop)
                 _take(shop, folder / "page.png")
-            finally:
-                shop.close()
         finally:
             broker.stop()
 

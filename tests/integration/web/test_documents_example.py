@@ -11,9 +11,8 @@ import pytest
 from fastapi.testclient import TestClient
 
 from examples.documents.model import model_files
-from quorate import Client
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.testing import MemoryClient
+from tests.clusters import Clusters
 from tests.waiting import leader_of, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
@@ -96,7 +95,7 @@ def test_a_document_shows_why_it_was_not_indexed(web: TestClient, memory: Memory
 
 @pytest.mark.alone
 def test_every_document_is_searchable_after_a_node_dies_during_the_ingest(
-    service: ModuleType, web: TestClient, kafka: str, topic_prefix: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    service: ModuleType, web: TestClient, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
 ) -> None:
     # The padding makes each part exactly one chunk.
     documents = {
@@ -110,22 +109,19 @@ def test_every_document_is_searchable_after_a_node_dies_during_the_ingest(
     def indexed() -> list[tuple[str, str]]:
         return [one for one in documents if web.get("/{}/documents/{}".format(*one)).json()["indexed_version"]]
 
-    cluster = LocalCluster(tmp_path / "nodes", 3, ("examples.documents.tasks",), kafka=kafka, prefix=topic_prefix)
-    try:
-        with Client(",".join(node["api"] for node in cluster.up()["nodes"]), timeout_s=60) as client:
-            monkeypatch.setattr(service, "client", client)
-            monkeypatch.setattr(service, "SEARCH_WITHIN_S", 60)
-            client.pause("limit:embedding-tokens/held")  # so that the ingest cannot end before the node dies
-            for (tenant, name), chunks in documents.items():
-                upload(web, tenant, name, " ".join(chunks))
-            assert {tenant for tenant, _ in until(indexed, "the first document is indexed")} == {"acme"}
-            # When
-            cluster.kill(leader_of(client).name)
-            client.resume("limit:embedding-tokens/held")
-            # Then
-            until(lambda: len(indexed()) == len(documents), "all are indexed", progress=lambda: len(indexed()))
-            for (tenant, name), chunks in documents.items():
-                assert [row["text"] for row in service.store.chunks(tenant) if row["name"] == name] == chunks
-                assert found(web, tenant, chunks[0])[0] == name
-    finally:
-        cluster.down()
+    cluster = clusters.start(3, ("examples.documents.tasks",))
+    client = cluster.client
+    monkeypatch.setattr(service, "client", client)
+    monkeypatch.setattr(service, "SEARCH_WITHIN_S", 60)
+    client.pause("limit:embedding-tokens/held")  # so that the ingest cannot end before the node dies
+    for (tenant, name), chunks in documents.items():
+        upload(web, tenant, name, " ".join(chunks))
+    assert {tenant for tenant, _ in until(indexed, "the first document is indexed")} == {"acme"}
+    # When
+    cluster.kill(leader_of(client).name)
+    client.resume("limit:embedding-tokens/held")
+    # Then
+    until(lambda: len(indexed()) == len(documents), "all are indexed", progress=lambda: len(indexed()))
+    for (tenant, name), chunks in documents.items():
+        assert [row["text"] for row in service.store.chunks(tenant) if row["name"] == name] == chunks
+        assert found(web, tenant, chunks[0])[0] == name

@@ -29,6 +29,7 @@ from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.api.routes import REQUESTS_MAX
 from quorate.executor import encode_arguments
 from quorate.executor.running.remote_workers.access import Access
+from tests.clusters import Clusters
 from tests.integration.web.page_browser import chromium
 from tests.integration.web.web_node import (
     DOCS,
@@ -89,9 +90,8 @@ class Api:
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[WebNode]:
-    with web_node(tmp_path_factory.mktemp("node"), kafka, HANDLERS, with_tokens=True) as started:
-        yield started
+def node(module_clusters: Clusters) -> WebNode:
+    return web_node(module_clusters, HANDLERS, with_tokens=True)
 
 
 @pytest.fixture(scope="module")
@@ -261,9 +261,9 @@ def test_grpc_and_the_submit_port_take_the_documented_layout_and_refuse_others(n
 
 
 @pytest.mark.slow
-def test_without_tokens_a_foreign_page_cannot_use_the_visitors_browser(tmp_path: Path, kafka: str) -> None:
+def test_without_tokens_a_foreign_page_cannot_use_the_visitors_browser(tmp_path: Path, clusters: Clusters) -> None:
     with ExitStack() as stack:
-        node = stack.enter_context(web_node(tmp_path, kafka, HANDLERS, with_tokens=False))
+        node = web_node(clusters, HANDLERS, with_tokens=False)
         site = stack.enter_context(
             ThreadingHTTPServer(("127.0.0.1", 0), partial(SimpleHTTPRequestHandler, directory=tmp_path))
         )

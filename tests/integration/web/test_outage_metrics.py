@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import urllib.request
-from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.local_cluster import LocalCluster
+from tests.clusters import Clusters
 from tests.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the metric lasts for 30 seconds
@@ -17,19 +16,16 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the metric lasts fo
 WITHIN_S = 120.0
 
 
-def test_the_backlog_metric_disappears_while_the_leader_metric_stays(broker: DevBroker, tmp_path: Path) -> None:
-    cluster = LocalCluster(tmp_path / "cluster", 1, kafka=broker.bootstrap, web=True)
-    try:
-        [node] = cluster.up()["nodes"]
+def test_the_backlog_metric_disappears_while_the_leader_metric_stays(broker: DevBroker, clusters: Clusters) -> None:
+    cluster = clusters.start(1, kafka=broker.bootstrap, web=True, prefix="quorate")
+    [node] = cluster.nodes
 
-        def scrape() -> dict[str, float]:
-            with urllib.request.urlopen(f"{node['web']}/metrics", timeout=WITHIN_S) as answer:
-                families = text_string_to_metric_families(answer.read().decode())
-            return {sample.name: sample.value for family in families for sample in family.samples}
+    def scrape() -> dict[str, float]:
+        with urllib.request.urlopen(f"{node['web']}/metrics", timeout=WITHIN_S) as answer:
+            families = text_string_to_metric_families(answer.read().decode())
+        return {sample.name: sample.value for family in families for sample in family.samples}
 
-        until(lambda: "quorate_kafka_lag_tasks" in scrape(), "the backlog is reported", WITHIN_S)
-        broker.kill()
-        until(lambda: "quorate_kafka_lag_tasks" not in scrape(), "the backlog is unknown", WITHIN_S)
-        assert scrape()["quorate_ledger_has_leader"] == 1
-    finally:
-        cluster.down()
+    until(lambda: "quorate_kafka_lag_tasks" in scrape(), "the backlog is reported", WITHIN_S)
+    broker.kill()
+    until(lambda: "quorate_kafka_lag_tasks" not in scrape(), "the backlog is unknown", WITHIN_S)
+    assert scrape()["quorate_ledger_has_leader"] == 1

@@ -17,6 +17,7 @@ from quorate import DeadFilter
 from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.task_ids import uuid_of
+from tests.clusters import Clusters
 from tests.integration.limits.test_steering import await_limit
 from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page
 from tests.waiting import each_in_time, until
@@ -49,16 +50,13 @@ def browser() -> Iterator[Browser]:
 
 
 @pytest.fixture(scope="module")
-def shop(browser: Browser, tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[Shop]:
-    made = Shop(tmp_path_factory.mktemp("page"), kafka)
-    try:
-        made.client.submit_many("resize", [(f"{name}.jpg",) for name in range(300)])
-        made.client.schedules.add("nightly", "resize", {"picture": "today.jpg"}, cron="0 2 * * *", zone="Europe/Berlin")
-        made.dead = made.die("a.csv", "b.csv", "c.csv", "d.csv")
-        made.doubted = made.doubt([17, 18, 19])
-        yield made
-    finally:
-        made.close()
+def shop(browser: Browser, module_clusters: Clusters) -> Shop:
+    made = Shop(module_clusters)
+    made.client.submit_many("resize", [(f"{name}.jpg",) for name in range(300)])
+    made.client.schedules.add("nightly", "resize", {"picture": "today.jpg"}, cron="0 2 * * *", zone="Europe/Berlin")
+    made.dead = made.die("a.csv", "b.csv", "c.csv", "d.csv")
+    made.doubted = made.doubt([17, 18, 19])
+    return made
 
 
 @pytest.fixture

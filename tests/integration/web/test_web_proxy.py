@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -15,6 +14,7 @@ from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.web_server import WebServer
 from quorate.consensus import TlsFiles
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
+from tests.clusters import Clusters
 from tests.integration.web.page_browser import HANDLERS, SIGHT_MS, chromium, confirm, guarded_page
 from tests.integration.web.web_node import DOCS, TOKENS, WebNode, documented_location, nginx, trusting, web_node
 
@@ -22,9 +22,8 @@ pytestmark = pytest.mark.timeout(180)
 
 
 @pytest.fixture(scope="module")
-def node(tmp_path_factory: pytest.TempPathFactory, kafka: str) -> Iterator[WebNode]:
-    with web_node(tmp_path_factory.mktemp("node"), kafka, HANDLERS[0], with_tokens=True) as started:
-        yield started
+def node(module_clusters: Clusters) -> WebNode:
+    return web_node(module_clusters, HANDLERS[0], with_tokens=True)
 
 
 def test_an_operator_logs_in_watches_acts_and_logs_out(node: WebNode, tmp_path: Path) -> None:

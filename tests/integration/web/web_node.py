@@ -17,10 +17,9 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_ports
-from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.consensus import TlsFiles
 from quorate.consensus.transport.authority import make_authority, make_node_certificate
-from tests.shared_broker import new_prefix
+from tests.clusters import Clusters
 from tests.waiting import until
 
 DOCS = Path(__file__).parents[3] / "docs"
@@ -54,23 +53,15 @@ class WebNode:
     client: Client
 
 
-@contextmanager
-def web_node(folder: Path, kafka: str, handlers: str, *, with_tokens: bool) -> Iterator[WebNode]:
+def web_node(clusters: Clusters, handlers: str, *, with_tokens: bool) -> WebNode:
+    folder = clusters.folder
     (folder / "tokens").write_text("".join(f"{role} {role}-user {token}\n" for role, token in TOKENS.items()))
     variables = {"QUORATE_API_TOKENS": str(folder / "tokens")} if with_tokens else {}
     token = TOKENS["operate"] if with_tokens else ""
-    prefix = new_prefix()
-    cluster = LocalCluster(
-        folder / "cluster", 1, [handlers], kafka=kafka, prefix=prefix, web=True, environment=lambda _: variables
-    )
-    try:
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("QUORATE_TOKEN", token)
-            (node,) = cluster.up()["nodes"]
-        with Client(node["api"], token=token) as client:
-            yield WebNode(node["web"], node["api"], client)
-    finally:
-        cluster.down()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("QUORATE_TOKEN", token)
+        cluster = clusters.start(1, [handlers], web=True, env=variables)
+    return WebNode(cluster.nodes[0]["web"], cluster.addresses, cluster.connect(token=token))
 
 
 def program(name: str) -> str:
