@@ -93,11 +93,19 @@ def run(*words, cwd=".", env=None):
             command.close()
 
 
+def _expect(status, ended):
+    assert ended.returncode == status, f"{ended.args}: {ended.stdout}{ended.stderr}"
+    return ended
+
+
 def output_of(*words, status=0, **options):
     """Run a command that must exit with `status`, and return its standard output."""
-    ended = run(*words, **options)
-    assert ended.returncode == status, f"{ended.args}: {ended.stdout}{ended.stderr}"
-    return ended.stdout
+    return _expect(status, run(*words, **options)).stdout
+
+
+def error_of(*words, status, **options):
+    """Run a command that must exit with `status`, and return its standard error."""
+    return _expect(status, run(*words, **options)).stderr
 
 
 def json_of(*words, **options):

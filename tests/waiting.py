@@ -9,6 +9,7 @@ from __future__ import annotations
 import signal
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from quorate import Unavailable, WaitTimeout
@@ -57,7 +58,7 @@ def until(
     *,
     progress: Callable[[], float] | None = None,
 ) -> Value:
-    """Call `find` until it returns a true value, and return that value. `what` describes the awaited state.
+    """Call `find` until it returns a true value, and return that value. `what` goes into the timeout message.
 
     If that takes much work, pass `progress`, which returns how much is done. `within_s` then starts again at each new
     maximum. The pause between calls grows, so a short wait ends promptly and a long one uses little CPU time.
@@ -72,12 +73,16 @@ def until(
                 most, progressed_s = done, measured_s
                 restart_timeout()
         assert now < progressed_s + within_s, (
-            f"{'no progress for' if progress else 'not within'} {within_s:g} s: {what}"
+            f"{'no progress for' if progress else 'timed out after'} {within_s:g} s: {what}"
         )
         time.sleep(pause_s)
         pause_s = min(2 * pause_s, PAUSE_S_MAX)
     restart_timeout()
     return found
+
+
+def until_exists(path: Path) -> None:
+    until(path.exists, f"{path} exists")
 
 
 def until_finished(client: Client, keys: Sequence[int], within_s: float = WITHIN_S) -> None:

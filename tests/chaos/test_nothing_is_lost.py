@@ -22,7 +22,7 @@ from quorate.cluster.values.log.topics import dead_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import NodeView
 from tests.clusters import Cluster, Clusters
-from tests.waiting import leader_of
+from tests.waiting import leader_of, until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -108,9 +108,11 @@ def await_executed(client: Client, keys: list[int], share: float) -> None:
 
 def await_silence(client: Client, node: NodeView, timeout_s: float = 30.0) -> None:
     """Wait until the node stops serving its API, which is its first step in a shutdown."""
-    deadline = time.monotonic() + timeout_s
-    while node.name in {view.name for view in client.nodes()}:
-        assert time.monotonic() < deadline, f"{node.name} still answers after {timeout_s:g} s"
+    until(
+        lambda: node.name not in {view.name for view in client.nodes()},
+        f"{node.name} still answers after {timeout_s:g} s",
+        timeout_s,
+    )
 
 
 def lines(file: Path) -> list[int]:

@@ -5,10 +5,7 @@ Tasks are submitted before each step. Afterwards, their effect files must show t
 
 from __future__ import annotations
 
-import json
 import shutil
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from itertools import count
@@ -19,27 +16,16 @@ import pytest
 
 from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
+from tests import commands
 from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
 from tests.waiting import until_finished
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
 
-QUORATE = Path(sys.executable).with_name("quorate")
 GUARANTEES = ("at_least_once", "exactly_once", "at_most_once")
 TASKS = 20  # per guarantee and step
 DELAY_S = 3.0  # for a third of the tasks
 WITHIN_S = 120.0
-
-
-def run(*arguments: object) -> str:
-    command = [str(argument) for argument in (QUORATE, *arguments)]
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False)
-    assert ended.returncode == 0, ended.stderr
-    return ended.stdout
-
-
-def quorate(*arguments: object) -> Any:
-    return json.loads(run(*arguments, "--json"))
 
 
 class Year:
@@ -48,7 +34,7 @@ class Year:
         self._released = unpack_release("0.1", folder / "released")
         self.tls, self._effects = folder / "tls", folder / "effects"
         self._effects.mkdir()
-        quorate("certs", "ca", "--dir", self.tls)
+        commands.json_of("certs", "ca", "--dir", self.tls)
         self._names = (f"n{number}" for number in count(1))
         self.nodes: list[VersionedNode] = []
         self._keys: dict[str, list[int]] = {guarantee: [] for guarantee in GUARANTEES}
@@ -60,7 +46,7 @@ class Year:
     def add(self, version: str = "today", *, founder: str = "") -> VersionedNode:
         """Start a node. It joins through the peer address `founder`, or founds the cluster if that is empty."""
         listen, api = free_addresses(2)
-        quorate("certs", "node", listen, "--dir", self.tls)
+        commands.json_of("certs", "node", listen, "--dir", self.tls)
         options = [*self.kafka, "--tls-dir", str(self.tls), "--peers", founder or listen]
         options += ["--join"] if founder else []
         node = VersionedNode(self._folder / next(self._names), self._released, listen, api, options)
@@ -131,10 +117,10 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
 
     # March: the cluster grows to three members, and to twelve nodes, of which five vote
     for _ in range(2):
-        quorate("member", "add", year.add(founder=first.listen).listen, "--api", year.api)
+        commands.json_of("member", "add", year.add(founder=first.listen).listen, "--api", year.api)
     others = [year.add(founder=first.listen) for _ in range(9)]
     year.await_ready()
-    quorate("member", "promote", others[0].listen, others[1].listen, "--api", year.api)
+    commands.json_of("member", "promote", others[0].listen, others[1].listen, "--api", year.api)
     year.check_effects()
     year.submit_tasks()
 
@@ -156,11 +142,14 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
         node.kill()
         shutil.rmtree(node.data_dir)
     survivor.kill()
-    run("ledger", "restore", "--data-dir", survivor.data_dir, "--listen", survivor.listen, *year.kafka, "--yes")
+    commands.output_of(
+        "ledger", "restore", "--data-dir", survivor.data_dir, "--listen", survivor.listen, *year.kafka, "--yes"
+    )
     survivor.start()
     year.nodes = [survivor]
+    year.await_ready()
     for _ in range(2):
-        quorate("member", "add", year.add(founder=survivor.listen).listen, "--api", year.api)
+        commands.json_of("member", "add", year.add(founder=survivor.listen).listen, "--api", year.api)
     year.check_effects()
     year.submit_tasks()
 
@@ -168,8 +157,8 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     helping = [year.add(founder=survivor.listen) for _ in range(2)]
     year.await_ready()  # they know only the survivor, so it must not leave before they have joined
     for node in [node for node in year.nodes if node not in helping]:
-        quorate("member", "add", year.add(founder=node.listen).listen, "--api", year.api)
-        quorate("member", "remove", node.listen, "--api", year.api)
+        commands.json_of("member", "add", year.add(founder=node.listen).listen, "--api", year.api)
+        commands.json_of("member", "remove", node.listen, "--api", year.api)
         year.retire(node)
     year.check_effects()
     year.submit_tasks()
@@ -178,7 +167,7 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     with Client(year.api) as client:
         ends = {view.peer: view.certificate_ends for view in client.nodes()}
     for listen in ends:
-        quorate("certs", "node", listen, "--dir", year.tls, "--overwrite")
+        commands.json_of("certs", "node", listen, "--dir", year.tls, "--overwrite")
     year.until(lambda view: view.certificate_ends != ends[view.peer], set(ends))
     year.check_effects()
     year.submit_tasks()
@@ -186,6 +175,6 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     # December: three nodes are enough
     year.retire(*helping)
     year.check_effects()
-    members = quorate("member", "list", "--api", year.api)
+    members = commands.json_of("member", "list", "--api", year.api)
     assert sorted(one["node"] for one in members) == sorted(node.listen for node in year.nodes)
     assert len(members) == 3

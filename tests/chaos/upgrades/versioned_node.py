@@ -11,6 +11,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+import psutil
+
+from tests.commands import Command
+from tests.waiting import until
+
 RELEASED = Path(__file__).parents[2] / "released"
 ROOT = Path(__file__).parents[3]
 STOP_S = 60.0
@@ -49,24 +54,21 @@ class VersionedNode:
         self._released = released
         self._arguments = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
         self._arguments += ["--handlers", "rolling", "--workers", "1", *options]
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: subprocess.Popen[bytes] | Command | None = None
 
     @property
     def is_running(self) -> bool:
         return self._process is not None
 
     def start(self, version: str = "today", options: Sequence[str] = ()) -> None:
-        module = "cluster.cli.main" if version == "0.1" else "quorate.cluster.cli.main"
         path = ROOT if version == "today" else self._released
-        paths = f"{path}{os.pathsep}{self._handlers}"
+        words, env = [*self._arguments, *options], os.environ | {"PYTHONPATH": f"{path}{os.pathsep}{self._handlers}"}
+        if version == "today":
+            self._process = Command(*words, log=self._log, cwd=path, env=env)
+            return
+        command = [sys.executable, "-m", "cluster.cli.main" if version == "0.1" else "quorate.cluster.cli.main"]
         with self._log.open("ab") as log:
-            self._process = subprocess.Popen(
-                [sys.executable, "-m", module, *self._arguments, *options],
-                cwd=path,
-                env={**os.environ, "PYTHONPATH": paths},
-                stdout=log,
-                stderr=log,
-            )
+            self._process = subprocess.Popen([*command, *words], cwd=path, env=env, stdout=log, stderr=log)
 
     def refusal(self) -> str:
         """Start the node, and return the error with which it exits."""
@@ -78,7 +80,7 @@ class VersionedNode:
     @contextmanager
     def frozen(self) -> Iterator[None]:
         self._process.send_signal(signal.SIGSTOP)
-        os.waitpid(self._process.pid, os.WUNTRACED)
+        until(lambda: psutil.Process(self._process.pid).status() == psutil.STATUS_STOPPED, "the node is frozen")
         try:
             yield
         finally:

@@ -9,7 +9,7 @@ from quorate.executor import Again, Answer, GiveUp, Outcome, Retry, Status, deci
 from quorate.executor.values.encoding.payload import lost_value
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
-from tests.integration.standalone_executor.executor_harness import await_file
+from tests.waiting import until_exists
 
 
 @case("Reports an error's type and message")
@@ -120,7 +120,7 @@ def no_lease(harness: RunnerHarness, folder: Path) -> None:
 def lease_ends(harness: RunnerHarness, folder: Path) -> None:
     harness.hold(88, for_s=60.0)
     seq = harness.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
-    await_file(folder / "started")
+    until_exists(folder / "started")
     harness.hold(88, for_s=1.5)  # of which the last second is for stopping
     assert harness.outcome(seq).status is Status.LOST
 

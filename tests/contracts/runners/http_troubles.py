@@ -9,7 +9,7 @@ from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.http_runner import HTTP
 from tests.contracts.runners.interruptions import start_deaf
-from tests.integration.standalone_executor.executor_harness import await_file
+from tests.waiting import until_exists
 
 AT_ONCE_S = 3.0  # a thread that heeds nothing is given up after five
 
@@ -39,7 +39,7 @@ def nonsense(harness: RunnerHarness, folder: Path) -> None:
 def request_of_a_lease(harness: RunnerHarness, folder: Path) -> None:
     harness.hold(88, for_s=60.0)
     seq = harness.offer("wait", str(folder / "started"), str(folder / "go"), lease=88)
-    await_file(folder / "started")
+    until_exists(folder / "started")
     harness.hold(88, for_s=1.5)  # of which the last second is for stopping
     assert harness.outcome(seq).status is Status.LOST
     _goes_on(folder / "started", folder / "go")
@@ -62,7 +62,7 @@ def called_off(harness: RunnerHarness, folder: Path) -> None:
     for number in range(3):  # on connections that were used before, too
         started, go = folder / f"started {number}", folder / f"go {number}"
         seq = harness.offer("wait", str(started), str(go))
-        await_file(started)
+        until_exists(started)
         assert harness.executor.cancel(seq)
         assert harness.outcome(seq, timeout_s=AT_ONCE_S).status is Status.CANCELLED
         assert harness.value("echo", number) == number
@@ -71,7 +71,7 @@ def called_off(harness: RunnerHarness, folder: Path) -> None:
 
 def _goes_on(started: Path, go: Path) -> None:
     go.touch()
-    await_file(started.with_name(f"{started.name}.ended"))
+    until_exists(started.with_name(f"{started.name}.ended"))
 
 
 def _fails_for_now(harness: RunnerHarness, handler: str, why: str) -> None:

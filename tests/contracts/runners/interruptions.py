@@ -8,8 +8,8 @@ from quorate.executor import Status
 from quorate.executor.values.encoding.payload import decode_value
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
-from tests.integration.standalone_executor.executor_harness import await_file, await_that
 from tests.timing import first_undisturbed
+from tests.waiting import until, until_exists
 
 
 def start_deaf(harness: RunnerHarness, folder: Path) -> int:
@@ -18,7 +18,7 @@ def start_deaf(harness: RunnerHarness, folder: Path) -> int:
 
     def offer() -> int:
         seq = harness.offer("deaf", str(started), str(folder / "go"))
-        await_that(lambda: started.exists() or seq in harness.outcomes, "the task neither started nor ended")
+        until(lambda: started.exists() or seq in harness.outcomes, "the task neither started nor ended")
         return seq
 
     return first_undisturbed(offer, lambda _: started.exists())
@@ -54,7 +54,7 @@ def late_answer(harness: RunnerHarness, folder: Path) -> None:
     seq = start_deaf(harness, folder)
     assert harness.outcome(seq).status is Status.TIMED_OUT
     (folder / "go").touch()
-    await_file(folder / "started.ended")
+    until_exists(folder / "started.ended")
     assert harness.value("echo", "after it") == "after it"
     assert harness.outcome(seq).status is Status.TIMED_OUT
     assert harness.doubled == []
@@ -63,7 +63,7 @@ def late_answer(harness: RunnerHarness, folder: Path) -> None:
 @case("Cancels a running task")
 def cancel(harness: RunnerHarness, folder: Path) -> None:
     seq = harness.offer("wait", str(folder / "started"), str(folder / "go"))
-    await_file(folder / "started")
+    until_exists(folder / "started")
     assert harness.executor.cancel(seq)
     assert harness.outcome(seq).status is Status.CANCELLED
 
@@ -72,7 +72,7 @@ def cancel(harness: RunnerHarness, folder: Path) -> None:
 def cancel_waiting(harness: RunnerHarness, folder: Path) -> None:
     go = folder / "go"
     running = [harness.offer("alone", str(folder / f"started {n}"), str(go)) for n in range(3)]
-    await_file(folder / "started 0")
+    until_exists(folder / "started 0")
     assert harness.executor.cancel(running[2])
     assert harness.outcome(running[2]).status is Status.CANCELLED
     go.touch()
@@ -83,7 +83,7 @@ def cancel_waiting(harness: RunnerHarness, folder: Path) -> None:
 @case("Can kill a task that ignores cancellation")
 def cancel_deaf(harness: RunnerHarness, folder: Path) -> None:
     seq = harness.offer("stubborn", str(folder / "started"), str(folder / "go"))
-    await_file(folder / "started")
+    until_exists(folder / "started")
     assert harness.executor.cancel(seq, kill_after_s=0.2)
     assert harness.outcome(seq).status is Status.CANCELLED
     assert harness.value("echo", "after it") == "after it"
@@ -92,7 +92,7 @@ def cancel_deaf(harness: RunnerHarness, folder: Path) -> None:
 @case("Sets the context's cancellation flag")
 def cancelled_flag(harness: RunnerHarness, folder: Path) -> None:
     seq = harness.offer("look_up", str(folder / "started"))
-    await_file(folder / "started")
+    until_exists(folder / "started")
     assert harness.executor.cancel(seq)
     harness.outcome(seq)
-    await_file(folder / "started.stopped")
+    until_exists(folder / "started.stopped")

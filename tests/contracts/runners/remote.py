@@ -26,7 +26,7 @@ from quorate.consensus import TlsFiles, make_authority, make_node_certificate, m
 from quorate.executor.rpc import Access
 from quorate.executor.running.languages.java import API_JAR
 from tests.contracts.runners.harness import RunnerHarness
-from tests.integration.standalone_executor.executor_harness import await_that
+from tests.waiting import until
 
 ROOT = Path(__file__).parents[3]
 HERE = Path(__file__).parent
@@ -64,7 +64,7 @@ def remote(command: Callable[[], Command]) -> Callable[[Path], AbstractContextMa
             address = f"127.0.0.1:{harness.executor.listen('127.0.0.1:0', access, return_s=RETURN_S)}"
             program = [part.replace("NODE", address) for part in begin]
             with kept_alive(program, folder / "worker.log", environment=shows):
-                await_that(lambda: "echo" in harness.executor.handlers, "the worker did not come")
+                until(lambda: "echo" in harness.executor.handlers, "the worker did not come")
                 yield harness
         finally:
             harness.executor.stop(0.0)

@@ -7,7 +7,7 @@ from pathlib import Path
 from quorate.executor import Guarantee, Resource, Status
 from tests.contracts.runners.case import case
 from tests.contracts.runners.harness import RunnerHarness
-from tests.integration.standalone_executor.executor_harness import await_file
+from tests.waiting import until_exists
 
 SAMPLES = 80  # enough for a label, see executor/scheduling/labels
 NAP_MS = 12  # of a wait, what threads wait for the interpreter on a busy machine is taken off: some milliseconds
@@ -80,11 +80,11 @@ def progress(harness: RunnerHarness, folder: Path) -> None:
 @case("Enforces `max_running`")
 def max_running(harness: RunnerHarness, folder: Path) -> None:
     seqs = [harness.offer("alone", str(folder / f"started {n}"), str(folder / f"go {n}")) for n in range(2)]
-    await_file(folder / "started 0")
+    until_exists(folder / "started 0")
     assert harness.value("echo", "others run") == "others run"
     assert not (folder / "started 1").exists()
     (folder / "go 0").touch()
-    await_file(folder / "started 1")
+    until_exists(folder / "started 1")
     (folder / "go 1").touch()
     assert [harness.outcome(seq).status for seq in seqs] == [Status.DONE, Status.DONE]
 
@@ -93,7 +93,7 @@ def max_running(harness: RunnerHarness, folder: Path) -> None:
 def slow_consumer(harness: RunnerHarness, folder: Path) -> None:
     payload = "x" * 100_000
     seqs = [harness.offer("alone", str(folder / f"started {n}"), str(folder / "go"), payload) for n in range(100)]
-    await_file(folder / "started 0")
+    until_exists(folder / "started 0")
     harness.executor.return_or_interrupt(seqs[1:], kill_after_s=30.0)
     assert {harness.outcome(seq).status for seq in seqs[1:]} == {Status.RETURNED}
     (folder / "go").touch()

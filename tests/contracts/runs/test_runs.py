@@ -8,14 +8,9 @@ import pytest
 
 from quorate.executor import Level, Status, Task, decode_value, encode_arguments
 from quorate.executor.rpc import RemoteWorker
-from tests.integration.standalone_executor.executor_harness import (
-    WAIT_S,
-    ExecutorHarness,
-    await_file,
-    await_that,
-    is_alive,
-)
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, is_alive
 from tests.timing import first_undisturbed
+from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.timeout(180)
 
@@ -32,7 +27,7 @@ class Site(NamedTuple):
 
     def start(self, body, folder):
         seq = self.harness.offer(self.form, body, str(folder))
-        await_file(folder / "waiting")
+        until_exists(folder / "waiting")
         return seq
 
     def stop(self, grace_s):
@@ -49,7 +44,7 @@ def started(place, form):
             with pytest.MonkeyPatch.context() as patch:
                 patch.setenv("NO_BATCHES", "1")
                 worker.start()
-            await_that(lambda: form in harness.executor.handlers, "the worker did not connect")
+            until(lambda: form in harness.executor.handlers, "the worker did not connect")
         yield Site(harness, form, worker)
     finally:
         if worker is not None:
@@ -101,9 +96,9 @@ def test_a_hook_surrounds_a_failing_run_and_cannot_swallow_its_error(site, tmp_p
 @pytest.mark.parametrize("body", ["thread", "daemon", "pool"])
 def test_a_cancelled_run_lasts_until_its_thread_has_ended(site, tmp_path, body):
     seq = site.start(body, tmp_path)
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     site.harness.executor.cancel(seq)
-    await_file(tmp_path / "interrupted")
+    until_exists(tmp_path / "interrupted")
     threading.Timer(0.3, (tmp_path / "go").touch).start()
     assert site.harness.outcome(seq).status is Status.CANCELLED
     assert (tmp_path / "ended").exists() or not is_alive(int((tmp_path / "started").read_text()))
@@ -129,7 +124,7 @@ def test_the_process_of_a_hung_thread_ends_before_a_timeout_is_reported(site, tm
 @pytest.mark.slow
 def test_the_process_of_a_hung_thread_ends_before_a_cancellation_is_reported(site, tmp_path):
     seq = site.start("pool", tmp_path)
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     site.harness.executor.cancel(seq)
     assert site.harness.outcome(seq).status is Status.CANCELLED
     assert not is_alive(int((tmp_path / "started").read_text()))
@@ -137,15 +132,15 @@ def test_the_process_of_a_hung_thread_ends_before_a_cancellation_is_reported(sit
 
 def test_an_interrupt_kills_a_program_in_its_own_process_group(site, tmp_path):
     seq = site.start("program", tmp_path)
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     site.harness.executor.cancel(seq)
     assert site.harness.outcome(seq).status is Status.CANCELLED
-    await_that(lambda: not is_alive(int((tmp_path / "started").read_text())), "the program survived")
+    until(lambda: not is_alive(int((tmp_path / "started").read_text())), "the program survived")
 
 
 def test_a_crash_kills_a_program_in_its_own_process_group(site, tmp_path):
     assert site.harness.run(site.form, "program_and_crash", str(tmp_path)).status is Status.DIED
-    await_that(lambda: not is_alive(int((tmp_path / "started").read_text())), "the program survived")
+    until(lambda: not is_alive(int((tmp_path / "started").read_text())), "the program survived")
 
 
 def test_a_run_sees_a_shutdown_coming_and_the_exit_waits_for_background_threads(own_site, tmp_path):
@@ -177,5 +172,5 @@ def test_a_shutdown_interrupts_a_run_without_using_an_attempt(own_site, tmp_path
 def test_hung_threads_leave_room_for_a_name_lookup(tmp_path):
     with started("node", "async") as site:
         site.harness.offer("hang_in_threads", str(tmp_path), 40)  # asyncio's own pool has at most 32 threads
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         assert site.harness.value("resolve")

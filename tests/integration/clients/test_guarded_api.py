@@ -8,8 +8,8 @@ import os
 import ssl
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,6 +20,8 @@ from quorate import AsyncClient, Client, Refused, TaskState, Unavailable
 from quorate.cluster.local.free_ports import free_ports
 from quorate.consensus import make_authority, make_node_certificate
 from quorate.consensus.transport.authority import make_worker_certificate
+from tests import commands
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
@@ -60,15 +62,10 @@ def node(kafka: str, topic_prefix: str, tmp_path: Path, request: pytest.FixtureR
     if not getattr(request, "param", None):
         (tmp_path / "tokens").write_text(TOKENS)
         words += ["--api-tokens", str(tmp_path / "tokens")]
-    with (tmp_path / "log").open("w") as log:
-        started = subprocess.Popen(
-            [sys.executable, "-m", "quorate.cluster.cli.main", "node", *words], stdout=log, stderr=log
-        )
-        deadline = time.monotonic() + WITHIN_S
-        while " serves " not in (tmp_path / "log").read_text():
-            assert started.poll() is None, (tmp_path / "log").read_text()
-            assert time.monotonic() < deadline, "it does not start"
-            time.sleep(0.1)
+    log = tmp_path / "log"
+    with closing(commands.Command("node", *words, log=log)) as started:
+        until(lambda: " serves " in log.read_text() or started.poll() is not None, "the node has started")
+        assert started.poll() is None, log.read_text()
         yield Guarded(api, page, tmp_path)
         started.terminate()
         started.wait(30)
@@ -161,7 +158,8 @@ def test_a_running_node_and_clients_pick_up_a_new_certificate_authority(node: Gu
         with Client(node.api, ca=node.ca, certificate=made.certificate, timeout_s=20) as renewed:
             renewed.status(1)
         client.status(1)
-        deadline = time.monotonic() + WITHIN_S
-        while client.nodes()[0].certificate_ends == before.certificate_ends:
-            assert time.monotonic() < deadline, "the members' links still show the old certificate"
-            time.sleep(0.5)
+        until(
+            lambda: client.nodes()[0].certificate_ends != before.certificate_ends,
+            "the members' links still show the old certificate",
+            WITHIN_S,
+        )

@@ -19,7 +19,8 @@ from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.executor.rpc import RemoteWorker, node_choice
 from quorate.executor.running.remote_workers.grpc_options import PING_EVERY_MS
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
@@ -134,11 +135,11 @@ def test_a_remote_worker_replaces_a_dropped_connection(monkeypatch: pytest.Monke
             nat_before(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0', return_s=60)}") as nat,
             RemoteWorker(nat.address, ["tests.contracts.runners.sync_handlers"], slots=1),
         ):
-            await_that(lambda: "echo" in harness.executor.handlers, "the worker did not connect")
+            until(lambda: "echo" in harness.executor.handlers, "the worker did not connect")
             assert harness.value("echo", "before") == "before"  # the worker now knows its session
             dropped = len(nat.connections)
             nat.drop()
-            await_that(lambda: len(nat.connections) > dropped, "the worker did not reconnect")
+            until(lambda: len(nat.connections) > dropped, "the worker did not reconnect")
             assert harness.value("echo", "again") == "again"
     finally:
         harness.executor.stop(0.0)

@@ -168,10 +168,7 @@ def test_a_long_running_task_does_not_hold_back_the_offset_of_its_delay_tier(har
     group, near = delay_group(harness.prefix), delay_topic(harness.prefix, None)
     lag = LagReader(harness.kafka, group, [near])
     # When its offset is committed
-    deadline = time.monotonic() + WITHIN_S
-    while not harness.runs()[long.key] or lag.read()[near] > 0:
-        assert time.monotonic() < deadline
-        time.sleep(0.2)
+    until(lambda: not (not harness.runs()[long.key] or lag.read()[near] > 0), within_s=WITHIN_S)
     lag.close()
     # Then it is still running, and runs only once
     told = long.status()

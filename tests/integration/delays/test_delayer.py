@@ -8,7 +8,7 @@ import queue
 import re
 import tempfile
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from types import SimpleNamespace
 
 import pytest
@@ -34,6 +34,7 @@ from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.cluster.values.log.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
 from quorate.consensus import KeyService
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
@@ -139,12 +140,6 @@ class DelayerHarness:
         finally:
             reader.close()
 
-    def await_true(self, is_so: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + WITHIN_S
-        while not is_so():
-            assert time.monotonic() < deadline, "it did not come true in time"
-            time.sleep(0.01)
-
 
 @pytest.fixture
 def harness(kafka: str, topic_prefix: str) -> Iterator[DelayerHarness]:
@@ -165,19 +160,19 @@ def test_a_clock_jump_shifts_due_times_and_is_logged(harness: DelayerHarness, ca
     harness.delay(3, 0.0)
     assert harness.fired() == 3
     harness.delay(1, 14.0)
-    harness.await_true(lambda: delayer.counters["near"] == 1)
+    until(lambda: delayer.counters["near"] == 1)
     # When the clock is set back, and another task is due soon by the old time
     with caplog.at_level(logging.WARNING):
         harness.clock.ahead_s = -8.0
         harness.delay(2, 0.5)
-        harness.await_true(is_shift_logged)
-        harness.await_true(lambda: delayer.counters["near"] == 2)
+        until(is_shift_logged)
+        until(lambda: delayer.counters["near"] == 2)
         time.sleep(1.0)  # there is no event to wait for when nothing should happen
         assert harness.inbox.records.empty()
         # When the clock is set forward
         harness.clock.ahead_s = 4.0
         assert harness.fired() == 2
-        harness.await_true(is_shift_logged)
+        until(is_shift_logged)
     assert delayer.counters["near"] == 1
 
 
@@ -187,7 +182,7 @@ def test_after_a_stop_the_next_owner_treats_an_offered_task_as_possibly_started(
     harness.delay(1, 0.0)
     assert harness.fired() == 1
     harness.delay(2, 14.0)
-    harness.await_true(lambda: first.counters["near"] == 1)
+    until(lambda: first.counters["near"] == 1)
     # When
     first.stop()
     # Then
@@ -205,14 +200,14 @@ def test_long_requeued_and_returned_tasks_go_to_the_task_topic(harness: DelayerH
     delayer = harness.start()
     harness.delay(1, 0.0, lane="cpu-long")
     harness.delay(2, 0.0, queue="normal")
-    harness.await_true(lambda: harness.queued("cpu-long", DUE) == [1])
-    harness.await_true(lambda: harness.queued("cpu-short", "normal") == [2])
+    until(lambda: harness.queued("cpu-long", DUE) == [1])
+    until(lambda: harness.queued("cpu-short", "normal") == [2])
     for key, was_dispatched in ((3, False), (4, True)):
         harness.delay(key, 0.0)
         offered = harness.inbox.records.get(timeout=WITHIN_S)
         assert (offered.origin.source, offered.origin.queue.priority) == (Source.TIER, DUE)
         delayer.give_back(offered.origin, offered.offsets, was_dispatched)
-    harness.await_true(lambda: harness.completed() == 4)
+    until(lambda: harness.completed() == 4)
     assert harness.queued("cpu-short", DUE) == [3]
     assert harness.queued("cpu-short", DUE, is_claimed=True) == [4]
     assert harness.inbox.records.empty()
@@ -224,12 +219,12 @@ def test_a_long_running_task_releases_its_tier_offset_once_claimed(harness: Dela
     harness.delay(1, 0.0)
     assert harness.fired() == 1
     # When
-    harness.await_true(lambda: len(harness.inbox.lost) == 1)
+    until(lambda: len(harness.inbox.lost) == 1)
     assert harness.queued("cpu-short", DUE, is_claimed=True) == []
     harness.keys.claim([(1, 0)])
     # Then the reader of the task topic must ask the ledger first
-    harness.await_true(lambda: harness.queued("cpu-short", DUE, is_claimed=True) == [1])
-    harness.await_true(lambda: harness.completed() == 1)
+    until(lambda: harness.queued("cpu-short", DUE, is_claimed=True) == [1])
+    until(lambda: harness.completed() == 1)
 
 
 def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to_the_next_owner(
@@ -240,16 +235,16 @@ def test_a_handover_waits_until_running_tasks_are_claimed_and_leaves_the_rest_to
     harness.delay(1, 0.0)
     running = harness.inbox.records.get(timeout=WITHIN_S).origin
     harness.delay(2, 14.0)
-    harness.await_true(lambda: first.counters["near"] == 1)
+    until(lambda: first.counters["near"] == 1)
     # When
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(delayer_module, "HANDOVER_COMMIT_TIMEOUT_S", 10.0)  # an overdue handover skips the commit
         first.assign(grants(is_leaving=True))
-        harness.await_true(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
+        until(lambda: all(first.has_released(n, 1) for n in range(PARTITIONS) if n != running.partition))
     # Then
     assert (harness.inbox.lost, first.has_released(running.partition, 1)) == ([running], False)
     harness.keys.claim([(1, 0)])
-    harness.await_true(lambda: first.has_released(running.partition, 1))
+    until(lambda: first.has_released(running.partition, 1))
     assert (harness.completed(), harness.queued("cpu-short", DUE, is_claimed=True)) == (1, [1])
     # When the same node gets the partitions back after the other task is due
     harness.clock.ahead_s = 20.0
@@ -269,13 +264,13 @@ def test_commits_are_repeated_until_members_of_an_earlier_version_have_left_the_
     }
     with contextlib.closing(Consumer(settings)) as member:
         member.subscribe([delay_topic(harness.prefix, None)])
-        harness.await_true(lambda: member.poll(0.05) is None and bool(member.assignment()))
+        until(lambda: member.poll(0.05) is None and bool(member.assignment()))
         harness.start()
         harness.delay(1, 0.0, queue="normal")
-        harness.await_true(lambda: "delay_offsets_not_committed" in caplog.text)
+        until(lambda: "delay_offsets_not_committed" in caplog.text)
         # Then reading continues
         harness.delay(2, 0.0, queue="normal")
-        harness.await_true(lambda: sorted(harness.queued("cpu-short", "normal")) == [1, 2])
+        until(lambda: sorted(harness.queued("cpu-short", "normal")) == [1, 2])
         assert harness.completed() == 0
     # When the member has left
-    harness.await_true(lambda: harness.completed() == 2)
+    until(lambda: harness.completed() == 2)

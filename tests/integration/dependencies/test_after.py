@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
@@ -17,9 +17,9 @@ from quorate.cluster.cli.main import app
 from quorate.outbox import Outbox
 from quorate.testing import AsyncMemoryClient, MemoryClient, in_memory
 from quorate.views import DependenciesView, DependentsView
-from tests import waiting
 from tests.integration.dependencies import handlers
 from tests.integration.dependencies.handlers import after_keys, after_order, after_part, after_values, noted
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -41,10 +41,6 @@ def broken(tmp_path: Path) -> Path:
     """Return a file that makes `after_part` fail while it exists."""
     (tmp_path / "broken").touch()
     return tmp_path / "broken"
-
-
-def until(find: Callable[[], object]) -> None:
-    waiting.until(find, within_s=WITHIN_S)
 
 
 def settle(client: Client, verb: str, key: int) -> int:
@@ -331,7 +327,7 @@ def test_a_task_cannot_run_after_itself(client: Client) -> None:
 def test_a_parent_that_holds_the_limit_of_its_subtask_is_named_as_a_deadlock(client: Client) -> None:
     [child] = client.reserve(1)
     parent = client.submit(handlers.seated_parent, child)
-    [why] = waiting.until(lambda: [why for why in client.explain(child).whys if why.code == "waiting-parents"])
+    [why] = until(lambda: [why for why in client.explain(child).whys if why.code == "waiting-parents"])
     assert f"limit:after-seat is held by task {parent.key} on node" in why.sentence
     assert "deadlock" in why.sentence
     parent.cancel(kill=True)

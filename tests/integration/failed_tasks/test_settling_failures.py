@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -101,10 +98,7 @@ def test_repeating_an_interrupted_bulk_retry_retries_each_task_once(group: Group
         left = [one.key for page in client.dead(DeadFilter()) for one in page.tasks]
         # Then
         assert 0 < len(left) < DEAD
-        command = [sys.executable, "-m", "quorate.cluster.cli.main", "dead", "retry", "--handler", "fails", "--yes"]
-        environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3]), "QUORATE_API": ",".join(group.apis)}
-        again = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=WITHIN_S, check=False)
-        assert again.returncode == 0, again.stderr
+        group.cluster.output_of("dead", "retry", "--handler", "fails", "--yes")
         assert [one for page in client.dead(DeadFilter()) for one in page.tasks] == []
         until(lambda: len(group.ran()) >= DEAD, "each retry has run")
         # No task was retried under two keys: the backlog is empty, and each dead task caused one run

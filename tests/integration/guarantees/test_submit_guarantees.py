@@ -8,7 +8,7 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.local_cluster import LocalClusterError
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import GUARANTEE
-from tests.clusters import Clusters
+from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch.logged_tasks import logged_tasks
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]

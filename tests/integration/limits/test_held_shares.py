@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -11,6 +10,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.limits.fair_shares import ShareRequest
 from quorate.cluster.node.limits.held_shares import HeldShares
 from quorate.consensus import KeyService
+from tests.waiting import until
 
 WITHIN_S = 30.0
 
@@ -45,7 +45,5 @@ def test_held_shares_are_known_again_when_the_quorum_returns(tmp_path: Path) -> 
         go_on.set()
 
         # Then the node learns its shares as soon as the quorum is back
-        deadline = time.monotonic() + WITHIN_S
-        while not held.resolve():
-            assert time.monotonic() < deadline
+        until(lambda: held.resolve(), within_s=WITHIN_S)
         assert held.own_share(too_long).held == 0

@@ -11,10 +11,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
 from quorate import Client, Refused, TaskState
-from quorate.cluster.cli.main import app
 from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit, clear_limits, codes
@@ -33,17 +31,9 @@ def cluster(module_clusters: Clusters) -> Cluster:
 
 @pytest.fixture
 def client(cluster: Cluster) -> Iterator[Client]:
-    clear_limits(apis(cluster))
-    with Client(",".join(apis(cluster)), timeout_s=WITHIN_S) as connected:
+    clear_limits(cluster.apis)
+    with Client(",".join(cluster.apis), timeout_s=WITHIN_S) as connected:
         yield connected
-
-
-def apis(cluster: Cluster) -> list[str]:
-    return [node["api"] for node in cluster.describe()["nodes"]]
-
-
-def command(cluster: Cluster, *words: str) -> str:
-    return CliRunner().invoke(app, [*words, "--api", ",".join(apis(cluster))]).output
 
 
 def done(client: Client, keys: list[int]) -> list[int]:
@@ -67,9 +57,9 @@ def test_a_cost_that_makes_no_sense_is_refused(cluster: Cluster, client: Client)
         client.options(cost=11).submit("spend")
     with pytest.raises(Refused, match="cost=2 has no effect"):
         client.options(cost=2).submit_many("call", [(), ()])
-    assert "could never start" in command(cluster, "submit", "spend", "--cost", "11")
-    assert "no handler declares limit:dayly" in command(cluster, "limit", "set", "limit:dayly", "5")
-    assert "has no effect" in command(cluster, "limit", "set", "limit:daily/acme", "5")
+    assert "could never start" in cluster.run("submit", "spend", "--cost", "11").stderr
+    assert "no handler declares limit:dayly" in cluster.run("limit", "set", "limit:dayly", "5").stderr
+    assert "has no effect" in cluster.run("limit", "set", "limit:daily/acme", "5").stderr
 
 
 @pytest.mark.parametrize("name", ["ask_model", "ask_model_in_loop"])
@@ -86,14 +76,14 @@ def test_a_handler_corrects_its_cost_whether_or_not_the_estimate_was_spent(clien
 
 def test_each_tenant_has_its_own_rate_which_an_operator_can_override(cluster: Cluster, client: Client) -> None:
     client.set_limit("limit:calls/big", 5)
-    await_limit(apis(cluster), "limit:calls/big", 5)
+    await_limit(cluster.apis, "limit:calls/big", 5)
     tenants = {
         key: name for name in ("big", "a", "") for key in submit_spread(client, "call", [()] * 6, tenant=name).keys
     }
     await_reason(client, "call", 5, "named-limit", "limit:calls")
     until(lambda: len(done(client, list(tenants))) == 13, "the tasks that fit are done", WITHIN_S)
     assert Counter(tenants[key] for key in done(client, list(tenants))) == {"big": 5, "a": 2, "": 6}
-    until(lambda: "big: 5 of 5" in command(cluster, "limit", "list"), "each tenant's use is listed", WITHIN_S)
+    until(lambda: "big: 5 of 5" in cluster.run("limit", "list").stdout, "each tenant's use is listed", WITHIN_S)
     for tenant, used in (("a", 2), ("idle", 0)):
         [listed] = [one.tenants for one in client.limits(tenant=tenant).named if one.tenants]
         assert [(use.tenant, use.used, use.value) for use in listed] == [(tenant, used, 2)]
@@ -107,23 +97,23 @@ def test_a_limit_can_be_paused_for_a_time_or_until_it_is_resumed(cluster: Cluste
         with Client(api) as one:
             return [each.subject for each in one.limits().paused]
 
-    assert "use limit:NAME" in command(cluster, "pause", "handler:call", "--for", "1s")
-    assert "pause for one tenant has no effect" in command(cluster, "pause", "limit:daily/acme", "--for", "0")
-    assert "limit:calls/long is paused" in command(cluster, "pause", "limit:calls/long", "--for", "1h")
-    assert "pause until" in command(cluster, "limit", "list")
-    until(lambda: all(paused(api) == ["limit:calls/long"] for api in apis(cluster)), "all nodes know", WITHIN_S)
+    assert "use limit:NAME" in cluster.run("pause", "handler:call", "--for", "1s").stderr
+    assert "pause for one tenant has no effect" in cluster.run("pause", "limit:daily/acme", "--for", "0").stderr
+    assert "limit:calls/long is paused" in cluster.run("pause", "limit:calls/long", "--for", "1h").stdout
+    assert "pause until" in cluster.run("limit", "list").stdout
+    until(lambda: all(paused(api) == ["limit:calls/long"] for api in cluster.apis), "all nodes know", WITHIN_S)
     client.pause("limit:calls/short", for_s=0.5)
     long, short = (client.options(tenant=name).submit("call").key for name in ("long", "short"))
     assert final_states(client, [short]) == {TaskState.DONE}
     assert done(client, [long]) == []
-    command(cluster, "resume", "limit:calls/long")
+    cluster.output_of("resume", "limit:calls/long")
     assert final_states(client, [long]) == {TaskState.DONE}
 
 
 def test_one_tenant_can_be_paused_resumed_and_purged(cluster: Cluster, client: Client) -> None:
     for tenant in ("held", "gone"):
-        assert command(cluster, "pause", f"tenant:{tenant}").startswith(f"tenant:{tenant} is paused")
-        await_limit(apis(cluster), f"tenant:{tenant}")
+        assert cluster.run("pause", f"tenant:{tenant}").stdout.startswith(f"tenant:{tenant} is paused")
+        await_limit(cluster.apis, f"tenant:{tenant}")
     held, gone, other = (
         submit_spread(client, "unlimited", [()] * 6, tenant=name).keys for name in ("held", "gone", "x")
     )
@@ -161,10 +151,12 @@ def test_a_shared_rate_is_named_everywhere_and_survives_the_death_of_all_nodes(
     # Then
     await_reason(client, "spend", 1, "named-limit", "limit:daily")
     assert client.submit("unlimited").result(WITHIN_S) == "ran"
-    assert f"9 are used, and task {key} is next and needs 2" in " ".join(command(cluster, "explain", str(key)).split())
+    assert f"9 are used, and task {key} is next and needs 2" in " ".join(
+        cluster.run("explain", str(key)).stdout.split()
+    )
     [listed] = [one for one in client.limits().named if one.subject == "limit:daily"]
     assert (listed.value, listed.used, listed.handlers) == (10, 9, ("spend", "spend_too"))
-    assert "10 units per day" in command(cluster, "limit", "list")
+    assert "10 units per day" in cluster.run("limit", "list").stdout
 
     def metrics() -> str:
         with urllib.request.urlopen(f"{nodes[0]['web'].rstrip('/')}/metrics", timeout=WITHIN_S) as page:

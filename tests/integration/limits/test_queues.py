@@ -14,10 +14,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from typer.testing import CliRunner
 
 from quorate import AsyncClient, Client, Refused, TaskHandle, TaskState, WaitTimeout
-from quorate.cluster.cli.main import app
 from quorate.cluster.kafka.writing.partitioner import KEY_GROUP_SIZE
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.values.formats.delayed_record import Delayed, encode_delayed
@@ -25,6 +23,7 @@ from quorate.cluster.values.formats.envelope import encode_key, encode_task
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.cluster.values.views import QueueView, UnfinishedView
 from quorate.executor import decode_arguments, encode_arguments
+from tests import commands
 from tests.clusters import Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import await_limit
@@ -58,9 +57,7 @@ class Nodes:
         until(lambda: all(map(is_shown, self.each)), f"{handler}: {waiting} waiting, {running} running, {reason!r}")
 
     def command(self, *words: object, status: int = 0) -> str:
-        ended = CliRunner().invoke(app, [*map(str, words), "--api", self.apis[0]])
-        assert ended.exit_code == status, ended.output
-        return ended.stdout
+        return commands.output_of(*words, "--api", self.apis[0], status=status)
 
 
 @pytest.fixture(scope="module")

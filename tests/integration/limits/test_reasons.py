@@ -10,7 +10,7 @@ import pytest
 
 from quorate import Client, TaskState
 from tests.clusters import Cluster, Clusters
-from tests.integration.limits.test_named_limits import WITHIN_S, apis, command
+from tests.integration.limits.test_named_limits import WITHIN_S
 from tests.waiting import until, until_finished
 
 pytestmark = pytest.mark.timeout(240)
@@ -30,8 +30,13 @@ def cluster(broken: Path, module_clusters: Clusters) -> Cluster:
 
 @pytest.fixture
 def client(cluster: Cluster) -> Iterator[Client]:
-    with Client(",".join(apis(cluster)), timeout_s=WITHIN_S) as connected:
+    with Client(",".join(cluster.apis), timeout_s=WITHIN_S) as connected:
         yield connected
+
+
+def reload_report(cluster: Cluster) -> str:
+    ended = cluster.run("handlers", "reload")
+    return " ".join((ended.stdout + ended.stderr).split())
 
 
 def await_everywhere(cluster: Cluster, client: Client, handler: str, key: int, reason: str, words: str) -> str:
@@ -70,7 +75,7 @@ def test_a_task_behind_max_rate_is_not_told_to_add_workers(cluster: Cluster, cli
     key = last_unfinished(client, list(client.submit_many("paced", [()] * 4).keys), 1)
     said = await_everywhere(cluster, client, "paced", key, "rate-limit", "rate limit of 0.06 per minute on each node")
     assert "add " not in said
-    assert "handler paced" not in command(cluster, "doctor")
+    assert "handler paced" not in cluster.run("doctor").stdout
 
 
 def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: Cluster, client: Client) -> None:
@@ -80,7 +85,7 @@ def test_a_tenant_at_its_own_limit_is_shown_with_that_value(cluster: Cluster, cl
     assert "2 are used, so it cannot start before" in await_everywhere(
         cluster, client, "call", key, "named-limit", words
     )
-    assert "handler call" not in command(cluster, "doctor")
+    assert "handler call" not in cluster.run("doctor").stdout
 
 
 def test_workers_that_keep_being_replaced_are_reported_with_the_cause(
@@ -89,7 +94,7 @@ def test_workers_that_keep_being_replaced_are_reported_with_the_cause(
     words = "workers are replaced repeatedly, the last one because its memory grew"
     while not any(words in machine.adjustments.get("leak", "") for machine in client.machines()):
         until_finished(client, [client.submit("leak").key])
-    assert "warning  handler leak" in command(cluster, "doctor")
+    assert "warning  handler leak" in cluster.run("doctor").stdout
     keys = list(client.submit_many("leak", [(str(tmp_path / "gate"),)] * 6).keys)
 
     def explained() -> str:
@@ -109,24 +114,26 @@ def test_workers_that_cannot_start_are_reported_with_their_error(
     broken.touch()
     keys = list(client.submit_many("embed", [()] * 6).keys)
     await_everywhere(cluster, client, "embed", keys[-1], "failing-workers", "the model file is damaged")
-    until(lambda: "error    handler embed" in command(cluster, "doctor"), "doctor reports the error")
+    until(lambda: "error    handler embed" in cluster.run("doctor").stdout, "doctor reports the error")
     error = "the workers of handler 'embed' cannot start: start hook"
-    until(lambda: error in command(cluster, "status") and error in command(cluster, "doctor"), "the node reports it")
+    until(
+        lambda: error in cluster.run("status").stdout and error in cluster.run("doctor").stdout, "the node reports it"
+    )
     broken.unlink()
     until_finished(client, keys)
 
 
 def test_a_reload_fails_if_a_setup_fails(cluster: Cluster, broken: Path) -> None:
-    assert "the new code is live" in command(cluster, "handlers", "reload")  # so no worker of `embed` is starting
+    assert "the new code is live" in cluster.run("handlers", "reload").stdout  # so no worker of `embed` is starting
     broken.touch()
     try:
-        said = " ".join(command(cluster, "handlers", "reload").split())
+        said = reload_report(cluster)
         assert "the new code is not live" in said
         assert "was rolled back" in said
         assert "the model file is damaged" in said
-        until(lambda: "the model file is damaged" in command(cluster, "status"), "the old version fails too")
-        assert "is only partly live" in " ".join(command(cluster, "handlers", "reload").split())
+        until(lambda: "the model file is damaged" in cluster.run("status").stdout, "the old version fails too")
+        assert "is only partly live" in reload_report(cluster)
     finally:
         broken.unlink()
-    assert "the new code is live" in command(cluster, "handlers", "reload")
-    assert "cannot start" not in command(cluster, "status")
+    assert "the new code is live" in cluster.run("handlers", "reload").stdout
+    assert "cannot start" not in cluster.run("status").stdout

@@ -17,12 +17,14 @@ from quorate import Client, Executor, TaskDead
 from quorate.cluster.cli.outcome import EXIT_FAILED
 from quorate.cluster.local.cluster_file import api_addresses
 from quorate.executor.engine.source_versions import RUNS
-from tests.integration.standalone_executor.executor_harness import await_that
+from tests import commands
 from tests.shared_broker import new_prefix
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 90.0
+STALE_API = {"QUORATE_API": "127.0.0.1:1"}  # left over from another cluster
 COMMAND = (sys.executable, "-m", "quorate.cluster.cli.main")
 SHOP = """
 from dataclasses import dataclass
@@ -66,12 +68,7 @@ class Project:
 
     def reload(self, *words: str) -> subprocess.CompletedProcess[str]:
         first = api_addresses(self.folder / "cluster").partition(",")[0]
-        return quorate(self.folder, "handlers", "reload", "--api", first, *words)
-
-
-def quorate(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    environment = {**os.environ, "QUORATE_API": "127.0.0.1:1"}  # left over from another cluster
-    return subprocess.run([*COMMAND, *words], cwd=folder, env=environment, capture_output=True, text=True, check=False)
+        return commands.run("handlers", "reload", "--api", first, *words, cwd=self.folder, env=os.environ | STALE_API)
 
 
 @pytest.fixture(scope="module")
@@ -80,16 +77,25 @@ def project(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pr
     (folder / "shop.py").write_text(SHOP.format(answer=0))
     options = ("--nodes", "2", "--handlers", "shop", "--kafka", kafka, "--prefix", new_prefix())
     try:
-        started = quorate(folder, "up", "--dir", "cluster", *options)
+        started = commands.run("up", "--dir", "cluster", *options, cwd=folder, env=os.environ | STALE_API)
         assert started.returncode == 0, started.stderr
         with Client(api_addresses(folder / "cluster")) as client:
             yield Project(folder, client)
     finally:
-        quorate(folder, "down", "--dir", "cluster")
+        commands.run("down", "--dir", "cluster", cwd=folder, env=os.environ | STALE_API)
 
 
 def test_a_handler_submits_to_its_own_cluster_and_json_becomes_a_dataclass(project: Project) -> None:
-    key = quorate(project.folder, "submit", "parent", "--args", '[{"number": 7}]', "--dir", "cluster").stdout
+    key = commands.run(
+        "submit",
+        "parent",
+        "--args",
+        '[{"number": 7}]',
+        "--dir",
+        "cluster",
+        cwd=project.folder,
+        env=os.environ | STALE_API,
+    ).stdout
     assert project.client.result(int(key), WITHIN_S) == 7
 
 
@@ -115,7 +121,7 @@ def test_a_reload_during_another_one_loads_the_later_save(project: Project) -> N
     project.save("'earlier'", HELD)
     try:
         assert "reloading on node1, node2" in project.reload("--no-wait").stdout
-        await_that((project.folder / "importing").exists, "no worker imports the module", WITHIN_S)
+        until((project.folder / "importing").exists, "no worker imports the module", WITHIN_S)
         project.save("'later'")
         assert project.reload("--timeout", "60s").returncode == 0
     finally:
@@ -134,7 +140,9 @@ def test_code_whose_tasks_fail_is_not_rolled_back(project: Project) -> None:
 
 def test_up_in_another_checkout_does_not_pretend_to_run_its_code(project: Project, tmp_path: Path) -> None:
     (tmp_path / "shop.py").write_text(SHOP.format(answer="'other'"))
-    refused = quorate(tmp_path, "up", "--dir", str(project.folder / "cluster"), "--handlers", "shop")
+    refused = commands.run(
+        "up", "--dir", str(project.folder / "cluster"), "--handlers", "shop", cwd=tmp_path, env=os.environ | STALE_API
+    )
     assert refused.returncode == EXIT_FAILED
     assert f"already running with the handlers shop from {project.folder}" in refused.stderr
 
@@ -143,7 +151,7 @@ def test_up_with_reload_follows_every_save_and_recovers_from_a_syntax_error(proj
     log = tmp_path / "log"
 
     def await_lines(text: str, count: int) -> None:
-        await_that(lambda: log.read_text().count(text) >= count, f"{text!r} was not printed", WITHIN_S)
+        until(lambda: log.read_text().count(text) >= count, f"{text!r} was not printed", WITHIN_S)
 
     project.save("'saved before'")
     with log.open("w") as output:

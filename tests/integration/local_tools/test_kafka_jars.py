@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.kafka_jars import BrokerError, _download, kafka_jars
-from tests.integration.standalone_executor.executor_harness import await_that
+from tests.waiting import until
 
 
 @pytest.fixture
@@ -24,7 +24,7 @@ def test_a_second_download_waits_and_reuses_the_first(busy: Path, caplog: pytest
         fcntl.flock(lock, fcntl.LOCK_EX)
 
         def arrived() -> None:
-            await_that(lambda: "waiting for it to finish" in caplog.text, "the second download does not wait")
+            until(lambda: "waiting for it to finish" in caplog.text, "the second download does not wait")
             (busy / "kafka-0.0").mkdir()
             fcntl.flock(lock, fcntl.LOCK_UN)
 

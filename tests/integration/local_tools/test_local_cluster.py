@@ -9,13 +9,13 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from quorate import Client, Unavailable
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_UNAVAILABLE
 from quorate.cluster.local.cluster_file import read_state
+from tests import commands
 from tests.clusters import Clusters
 from tests.waiting import until
 
@@ -34,15 +34,6 @@ def add(a, b):
 def boom():
     raise ValueError("no")
 """
-
-
-def quorate(folder: Path, *arguments: str, code: int = 0) -> Any:
-    """Runs the command in `folder`; returns the JSON that it printed."""
-    words = [sys.executable, "-m", "quorate.cluster.cli.main", *arguments, "--json"]
-    environment = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
-    ended = subprocess.run(words, cwd=folder, env=environment, capture_output=True, text=True, timeout=150, check=False)
-    assert ended.returncode == code, ended.stderr + ended.stdout
-    return json.loads(ended.stdout) if ended.stdout.strip() else ended.stderr
 
 
 def test_an_interrupted_up_explains_how_to_stop_the_remaining_nodes(
@@ -68,16 +59,18 @@ def test_an_interrupted_up_explains_how_to_stop_the_remaining_nodes(
         assert (up.returncode, f"`quorate down --dir {folder}`" in said) == (EXIT_FAILED, True), said
     finally:
         up.kill()
-        ended = quorate(tmp_path, "down", "--dir", str(folder))
+        ended = commands.json_of("down", "--dir", str(folder), cwd=tmp_path)
     assert ended == {"ended": ["node1"]}
 
 
 def test_a_failed_up_names_the_processes_that_it_leaves_running(tmp_path: Path, kafka_parts: None) -> None:
     (tmp_path / "shop.py").write_text("import not_installed")
     try:
-        said = quorate(tmp_path, "up", "--dir", "here", "--nodes", "1", "--handlers", "shop", code=EXIT_FAILED)
+        said = commands.error_of(
+            "up", "--dir", "here", "--nodes", "1", "--handlers", "shop", status=EXIT_FAILED, cwd=tmp_path
+        )
     finally:
-        ended = quorate(tmp_path, "down", "--dir", "here")
+        ended = commands.json_of("down", "--dir", "here", cwd=tmp_path)
     assert "not_installed" in said
     assert said.endswith("; still running: kafka; run `quorate up` again, or `quorate down --dir here`\n")
     assert ended == {"ended": ["kafka"]}
@@ -99,39 +92,41 @@ def test_a_local_cluster_from_up_to_down(tmp_path: Path, kafka: str, topic_prefi
     folder = str(tmp_path / "cluster")
     up = ("up", "--nodes", "3", "--dir", folder, "--handlers", "sums", "--kafka", kafka, "--prefix", topic_prefix)
     try:
-        first = quorate(tmp_path, *up)
+        first = commands.json_of(*up, cwd=tmp_path)
         assert set(first) == {"kafka", "broker_pid", "nodes"}
         assert [set(node) for node in first["nodes"]] == [{"name", "pid", "peer", "api", "web", "data_dir"}] * 3
-        assert quorate(tmp_path, *up) == first, "a second up finds everything running"
+        assert commands.json_of(*up, cwd=tmp_path) == first, "a second up finds everything running"
         other = ("up", "--dir", folder, "--handlers", "other", "--workers", "4")
-        said = quorate(tmp_path, *other, code=EXIT_FAILED)
+        said = commands.error_of(*other, status=EXIT_FAILED, cwd=tmp_path)
         assert "is already running with the handlers sums" in said
         assert "--workers 4 has no effect" in said
 
-        key = quorate(tmp_path, "submit", "add", "--args", "[1, 2]", "--dir", folder)["key"]
-        assert quorate(tmp_path, "wait", str(key), "--dir", folder)[0]["state"] == "done"
-        assert quorate(tmp_path, "result", str(key), "--dir", folder) == {"key": key, "result": 3}
+        key = commands.json_of("submit", "add", "--args", "[1, 2]", "--dir", folder, cwd=tmp_path)["key"]
+        assert commands.json_of("wait", str(key), "--dir", folder, cwd=tmp_path)[0]["state"] == "done"
+        assert commands.json_of("result", str(key), "--dir", folder, cwd=tmp_path) == {"key": key, "result": 3}
 
-        dead = quorate(tmp_path, "submit", "boom", "--dir", folder)["key"]
-        assert "ValueError" in quorate(tmp_path, "result", str(dead), "--dir", folder, code=1)
-        assert "nope" in quorate(tmp_path, "submit", "nope", "--dir", folder, code=2)
+        dead = commands.json_of("submit", "boom", "--dir", folder, cwd=tmp_path)["key"]
+        assert "ValueError" in commands.error_of("result", str(dead), "--dir", folder, status=1, cwd=tmp_path)
+        assert "nope" in commands.error_of("submit", "nope", "--dir", folder, status=2, cwd=tmp_path)
 
         tasks = tmp_path / "tasks.jsonl"
         tasks.write_text("".join(json.dumps({"args": [number, 1]}) + "\n" for number in range(600)))
         from_file = ("submit", "add", "--file", str(tasks), "--dir", folder)
-        assert quorate(tmp_path, *from_file)["submitted"] == 600
-        again = quorate(tmp_path, *from_file)
+        assert commands.json_of(*from_file, cwd=tmp_path)["submitted"] == 600
+        again = commands.json_of(*from_file, cwd=tmp_path)
         assert (again["submitted"], again["resumed"]) == (0, 600)
 
         deadline = time.monotonic() + 60
         while True:  # an election may be in progress, and a node that responds late is omitted
-            views = quorate(tmp_path, "nodes", "--dir", folder)
+            views = commands.json_of("nodes", "--dir", folder, cwd=tmp_path)
             if len(views) == 3 and len({view["leader"] for view in views}) == 1:
                 break
             assert time.monotonic() < deadline, views
         assert sorted(view["name"] for view in views) == ["node1", "node2", "node3"]
     finally:
-        ended = quorate(tmp_path, "down", "--dir", folder)
+        ended = commands.json_of("down", "--dir", folder, cwd=tmp_path)
     assert sorted(ended["ended"]) == ["node1", "node2", "node3"]
-    assert quorate(tmp_path, "down", "--dir", folder) == {"ended": []}
-    assert "is not running: start it" in quorate(tmp_path, "status", "1", "--dir", folder, code=EXIT_UNAVAILABLE)
+    assert commands.json_of("down", "--dir", folder, cwd=tmp_path) == {"ended": []}
+    assert "is not running: start it" in commands.error_of(
+        "status", "1", "--dir", folder, status=EXIT_UNAVAILABLE, cwd=tmp_path
+    )

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import json
-import os
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.views import NodeView
+from tests import commands
 from tests.clusters import Cluster, Clusters
 from tests.integration.dispatch.spread_submits import submit_spread
 from tests.integration.limits.test_steering import owned
@@ -37,15 +33,6 @@ def cluster(clusters: Clusters) -> Cluster:
 def client(cluster: Cluster) -> Iterator[Client]:
     with Client(",".join(node["api"] for node in cluster.describe()["nodes"])) as asking:
         yield asking
-
-
-def member(api: str, *words: str) -> Any:
-    """Run `quorate member`, and return its JSON output."""
-    command = [sys.executable, "-m", "quorate.cluster.cli.main", "member", *words, "--api", api, "--json"]
-    path = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])}
-    ended = subprocess.run(command, capture_output=True, text=True, timeout=WITHIN_S, check=False, env=path)
-    assert ended.returncode == 0, ended.stderr
-    return json.loads(ended.stdout)
 
 
 def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
@@ -72,7 +59,7 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     leader = leader_of(client)
     api = ",".join(one.api for one in client.nodes())
     # When
-    told = member(api, "drain", leader.peer, "--timeout", "3")
+    told = commands.json_of("member", "drain", leader.peer, "--timeout", "3", "--api", api)
     # Then it gives up leadership, takes no new tasks, and continues its running ones
     assert told == {"node": leader.peer, "drained": True, "drain": "under way"}
     until(
@@ -80,7 +67,7 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
         "another node is the only leader",
         WITHIN_S,
     )
-    members = {one["node"]: one for one in member(api, "list")}
+    members = {one["node"]: one for one in commands.json_of("member", "list", "--api", api)}
     assert members[leader.peer]["drained"]
     assert not members[leader.peer]["is_leader"]
     assert sum(one["drained"] for one in members.values()) == 1
@@ -94,7 +81,7 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     until_finished(client, long, WITHIN_S)
     # Then: nothing ran twice
     assert runs(long) == [1] * LONG_TASKS
-    assert member(api, "drain", leader.peer)["drain"] == "done"
+    assert commands.json_of("member", "drain", leader.peer, "--api", api)["drain"] == "done"
     assert view(leader.peer).counters["delivered"] == delivered
     # When: it is still drained after a restart
     cluster.restart_node(leader.name, timeout_s=WITHIN_S)
@@ -106,7 +93,11 @@ def test_a_drained_leader_finishes_its_tasks_and_takes_none_until_undrained(
     until_finished(client, submit(), WITHIN_S)
     assert view(leader.peer).counters["delivered"] == 0
     # When
-    assert member(api, "drain", leader.peer, "--undo") == {"node": leader.peer, "drained": False, "drain": ""}
+    assert commands.json_of("member", "drain", leader.peer, "--undo", "--api", api) == {
+        "node": leader.peer,
+        "drained": False,
+        "drain": "",
+    }
 
     # Then
     def works_again() -> bool:

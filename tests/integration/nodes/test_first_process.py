@@ -7,11 +7,12 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import psutil
 import pytest
+
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -69,10 +70,7 @@ def test_pid_1_reaps_orphans_and_forwards_signals_and_the_exit_code(inside: list
         assert container.stdout is not None
         assert container.stdout.readline() == "left\n"
         [first] = psutil.Process(container.pid).children()
-        deadline = time.monotonic() + 10
-        while len(first.children()) > 1:
-            assert time.monotonic() < deadline, f"not reaped: {first.children()}"
-            time.sleep(0.05)
+        until(lambda: len(first.children()) <= 1, f"not reaped: {first.children()}", 10)
         first.send_signal(signal.SIGTERM)
         assert container.wait(10) == 7
 

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import json
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 
 import psutil
@@ -13,17 +11,11 @@ import pytest
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.local_cluster import LocalClusterError
+from tests import commands
 from tests.clusters import Clusters
-from tests.integration.topics.test_topics_owner import HANDLERS, WITHIN_S, quorate, until_there
+from tests.integration.topics.test_topics_owner import HANDLERS, WITHIN_S, until_there
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
-
-QUORATE = Path(sys.executable).with_name("quorate")
-
-
-def ledger(*words: object) -> subprocess.CompletedProcess[str]:
-    command = [str(word) for word in (QUORATE, "ledger", *words)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
 
 def test_restoring_an_old_backup_loses_no_task_and_duplicates_no_effect(
@@ -37,7 +29,7 @@ def test_restoring_an_old_backup_loses_no_task_and_duplicates_no_effect(
     data_dir = Path(node["data_dir"])
     with Client(node["api"], timeout_s=WITHIN_S) as client:
         before = client.submit("works", str(effects)).result(WITHIN_S)
-        told = json.loads(ledger("save", copy, "--data-dir", data_dir, "--json").stdout)
+        told = json.loads(commands.run("ledger", "save", copy, "--data-dir", data_dir, "--json").stdout)
         assert told["executed"] == 1
         assert told["members"] == [node["peer"]]
         client.submit("works", str(effects)).result(WITHIN_S)
@@ -46,13 +38,13 @@ def test_restoring_an_old_backup_loses_no_task_and_duplicates_no_effect(
         client.pause("handler:works")
         waiting = [one.key for one in client.submit_many("works", [(str(effects),)] * 10)]
     words = ("restore", copy, "--data-dir", data_dir, "--listen", node["peer"], "--yes")
-    refused = ledger(*words)
+    refused = commands.run("ledger", *words)
     assert (refused.returncode, "in use by another process" in refused.stderr) == (2, True), refused.stderr
     psutil.Process(node["pid"]).kill()
     cluster.down()
     shutil.rmtree(data_dir / "ledger")
     # When
-    restored = ledger(*words, "--kafka", kafka, "--prefix", topic_prefix)
+    restored = commands.run("ledger", *words, "--kafka", kafka, "--prefix", topic_prefix)
     assert restored.returncode == 0, restored.stderr
     assert "once" in restored.stdout
     [node] = cluster.up()["nodes"]
@@ -76,13 +68,15 @@ def test_after_a_restore_an_ordered_task_does_not_wait_for_a_finished_predecesso
     with Client(node["api"], timeout_s=WITHIN_S) as client:
         client.pause("handler:step")
         finished = client.options(order_key="a").submit("step", log).key
-        assert ledger("save", backup, "--api", node["api"]).returncode == 0
+        assert commands.run("ledger", "save", backup, "--api", node["api"]).returncode == 0
         client.resume("handler:step")
         client.wait([finished], WITHIN_S)
         client.pause("handler:step")
         unknown_to_backup = client.options(order_key="a").submit("step", log).key
     cluster.down()
-    restored = ledger("restore", backup, "--data-dir", node["data_dir"], "--listen", node["peer"], "--yes")
+    restored = commands.run(
+        "ledger", "restore", backup, "--data-dir", node["data_dir"], "--listen", node["peer"], "--yes"
+    )
     assert restored.returncode == 0, restored.stderr
     cluster.up()
     with Client(node["api"], timeout_s=WITHIN_S) as client:
@@ -104,23 +98,25 @@ def test_with_strict_takeover_only_a_restored_cluster_gets_its_topics_back(tmp_p
     # Given a backup from the last survivor
     for node in others:
         cluster.kill(node["name"])
-    saved = ledger("save", tmp_path, "--api", api)
+    saved = commands.run("ledger", "save", tmp_path, "--api", api)
     assert saved.returncode == 0, saved.stderr
     lose_all_disks()
     with pytest.raises(LocalClusterError, match="--strict-takeover is set"):
         cluster.up()
     lose_all_disks()
     # When all nodes start together after a restore
-    restored = ledger("restore", tmp_path, "--data-dir", first["data_dir"], "--listen", first["peer"], "--yes")
+    restored = commands.run(
+        "ledger", "restore", tmp_path, "--data-dir", first["data_dir"], "--listen", first["peer"], "--yes"
+    )
     assert restored.returncode == 0, restored.stderr
     cluster.up()
     # Then
-    promoted = quorate("member", "promote", *(node["peer"] for node in others), "--api", api)
+    promoted = commands.run("member", "promote", *(node["peer"] for node in others), "--api", api)
     assert promoted.stdout.startswith("3 voters"), promoted.stderr
     assert not (Path(first["data_dir"]) / "restored").exists()
 
 
 def test_ledger_show_refuses_a_path_without_a_ledger(tmp_path: Path) -> None:
-    ended = ledger("show", tmp_path)
+    ended = commands.run("ledger", "show", tmp_path)
     assert (ended.returncode, ended.stderr.count("\n")) == (2, 1)
     assert str(tmp_path) in ended.stderr

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import json
-import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -19,24 +15,11 @@ from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.monitoring.health import health
 from quorate.consensus import ConsensusError, KeyService, TlsFiles
+from tests import commands
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.slow]
 WITHIN_S = 60.0
-
-
-def quorate(*words: str) -> Any:
-    """Run `quorate`, and return its JSON output."""
-    ended = subprocess.run(
-        [sys.executable, "-m", "quorate.cluster.cli.main", *words, "--json"],
-        capture_output=True,
-        text=True,
-        timeout=WITHIN_S,
-        check=False,
-        env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])},
-    )
-    assert ended.returncode == 0, ended.stderr
-    return json.loads(ended.stdout)
 
 
 class Nodes:
@@ -44,7 +27,7 @@ class Nodes:
 
     def __init__(self, folder: Path, kafka: str, prefix: str) -> None:
         self.folder, self.kafka, self.prefix = folder, kafka, prefix
-        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self.running: dict[str, commands.Command] = {}
         self.apis: dict[str, str] = {}
 
     def start(self, listen: str, *options: str) -> None:
@@ -60,14 +43,7 @@ class Nodes:
             "1",
         ]
         words += ["--tls-dir", str(self.folder / "tls"), *options]
-        with (self.folder / f"{name}.log").open("ab") as log:
-            self.running[listen] = subprocess.Popen(
-                [sys.executable, "-m", "quorate.cluster.cli.main", "node", *words],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env={**os.environ, "PYTHONPATH": str(Path(__file__).parents[3])},
-            )
+        self.running[listen] = commands.Command("node", *words, log=self.folder / f"{name}.log")
 
     def await_ready(self, *listens: str) -> None:
         deadline = time.monotonic() + WITHIN_S
@@ -95,34 +71,33 @@ def nodes(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[Nodes]:
     started = Nodes(tmp_path, kafka, topic_prefix)
     yield started
     for process in started.running.values():
-        process.kill()
-        process.wait()
+        process.close()
 
 
 def test_member_add_and_member_remove_change_the_group(nodes: Nodes) -> None:
     # Given
     first, second, third = (free_addresses(1)[0] for _ in range(3))
     tls = str(nodes.folder / "tls")
-    quorate("certs", "ca", "--dir", tls)
+    commands.json_of("certs", "ca", "--dir", tls)
     for listen in (first, second, third):
-        quorate("certs", "node", listen, "--dir", tls)
+        commands.json_of("certs", "node", listen, "--dir", tls)
     founders = f"{first},{second}"
     nodes.start(first, "--peers", founders)
     nodes.start(second, "--peers", founders)
     nodes.await_ready(first, second)
     api = f"{nodes.apis[first]},{nodes.apis[second]}"
-    (follower,) = (one["node"] for one in quorate("member", "list", "--api", api) if not one["is_leader"])
+    (follower,) = (one["node"] for one in commands.json_of("member", "list", "--api", api) if not one["is_leader"])
     # When a new node knows only one member, which is a follower
     nodes.start(third, "--join", "--peers", follower)
-    assert quorate("member", "add", third, "--api", api)["group"] == sorted([first, second, third])
+    assert commands.json_of("member", "add", third, "--api", api)["group"] == sorted([first, second, third])
     # Then
     nodes.await_ready(first, second, third)
-    members = quorate("member", "list", "--api", nodes.apis[third])
+    members = commands.json_of("member", "list", "--api", nodes.apis[third])
     assert [member["node"] for member in members] == sorted([first, second, third])
     assert [member["is_leader"] for member in members].count(True) == 1
     # When
     left = sorted([second, third])
-    assert quorate("member", "remove", first, "--api", nodes.apis[third])["group"] == left
+    assert commands.json_of("member", "remove", first, "--api", nodes.apis[third])["group"] == left
     nodes.stop(first)
     # Then: the two are a group of their own, also after a restart
     with Client(nodes.apis[third]) as client:
@@ -134,16 +109,16 @@ def test_member_add_and_member_remove_change_the_group(nodes: Nodes) -> None:
     nodes.start(second, "--peers", founders)
     nodes.start(third, "--peers", founders)
     nodes.await_ready(second, third)
-    assert [member["node"] for member in quorate("member", "list", "--api", nodes.apis[second])] == left
+    assert [member["node"] for member in commands.json_of("member", "list", "--api", nodes.apis[second])] == left
 
 
 def test_non_voting_nodes_are_promoted_and_can_replace_a_lost_voter(nodes: Nodes) -> None:
     # Given: one member, and three nodes that work without a vote
     first, second, third, fourth = (free_addresses(1)[0] for _ in range(4))
     tls = str(nodes.folder / "tls")
-    quorate("certs", "ca", "--dir", tls)
+    commands.json_of("certs", "ca", "--dir", tls)
     for listen in (first, second, third, fourth):
-        quorate("certs", "node", listen, "--dir", tls)
+        commands.json_of("certs", "node", listen, "--dir", tls)
     nodes.start(first, "--peers", first)
     for listen in (second, fourth):
         nodes.start(listen, "--join", "--peers", first)
@@ -152,14 +127,14 @@ def test_non_voting_nodes_are_promoted_and_can_replace_a_lost_voter(nodes: Nodes
     assert f"joined_as_non_voter node={third}" in (nodes.folder / f"{third.replace(':', '-')}.log").read_text()
     api = ",".join(nodes.apis.values())
     # When
-    assert quorate("member", "promote", second, third, "--api", api)["group"] == sorted([first, second, third])
+    assert commands.json_of("member", "promote", second, third, "--api", api)["group"] == sorted([first, second, third])
     lost = nodes.running.pop(first)
     lost.kill()
     lost.wait()
     left = sorted([second, third, fourth])
-    assert quorate("member", "promote", fourth, "--instead-of", first, "--api", api)["group"] == left
+    assert commands.json_of("member", "promote", fourth, "--instead-of", first, "--api", api)["group"] == left
     # Then
-    members = quorate("member", "list", "--api", nodes.apis[fourth])
+    members = commands.json_of("member", "list", "--api", nodes.apis[fourth])
     assert [one["node"] for one in members if not one["without_vote"]] == left
     with Client(nodes.apis[fourth]) as client:
         client.submit("count_syntax", __file__, str(nodes.folder / "effects.db")).wait(WITHIN_S)
@@ -169,9 +144,9 @@ def test_status_reports_a_connected_node_of_another_cluster(nodes: Nodes) -> Non
     # Given a node, and a key service that has founded its own group under the same name
     first, foreign = free_addresses(2)
     tls = nodes.folder / "tls"
-    quorate("certs", "ca", "--dir", str(tls))
+    commands.json_of("certs", "ca", "--dir", str(tls))
     for listen in (first, foreign):
-        quorate("certs", "node", listen, "--dir", str(tls))
+        commands.json_of("certs", "node", listen, "--dir", str(tls))
     nodes.start(first, "--peers", first)
     nodes.await_ready(first)
     with (

@@ -13,12 +13,13 @@ import pytest
 
 from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
+from tests import commands
+from tests.commands import QUORATE
 from tests.serving import serving
 
 pytestmark = pytest.mark.slow
 
 # As installed: `python -m` would put the working directory on the path by itself.
-QUORATE = Path(sys.executable).with_name("quorate")
 
 # Simulates the Kafka client, which sometimes replaces a signal handler's exception with its own error.
 DEAF = """
@@ -50,14 +51,7 @@ def words(folder: Path, **changes: str) -> list[str]:
 
 
 def node(folder: Path, **changes: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [QUORATE, "node", *words(folder, **changes)],
-        cwd=folder,
-        capture_output=True,
-        text=True,
-        timeout=60,
-        check=False,
-    )
+    return commands.run("node", *words(folder, **changes), cwd=folder)
 
 
 def test_a_node_waits_for_the_broker_until_it_is_stopped(tmp_path: Path) -> None:

@@ -15,9 +15,9 @@ from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP
 from quorate.cluster.values.log.topics import owner_topic
+from tests import commands
 from tests.chaos.upgrades.versioned_node import ROOT, VersionedNode
 from tests.integration.nodes.running_application import RunningApplication
-from tests.integration.topics.test_topics_owner import quorate
 from tests.waiting import WITHIN_S, until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -76,7 +76,7 @@ def site(kafka, topic_prefix, tmp_path):
 
 
 def run(*words: object) -> None:
-    ended = quorate(*words)
+    ended = commands.run(*words)
     assert ended.returncode == 0, ended.stderr
 
 

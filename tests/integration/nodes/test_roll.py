@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import threading
 from pathlib import Path
 
 import pytest
 
 from quorate.cluster.client.client import Client
+from tests import commands
 from tests.clusters import Clusters
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 WITHIN_S = 60.0
-
-
-def roll(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [str(Path(sys.executable).with_name("quorate")), "member", "roll", *words]
-    return subprocess.run(command, capture_output=True, text=True, timeout=150, check=False)
 
 
 def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(tmp_path: Path, clusters: Clusters) -> None:
@@ -41,7 +35,7 @@ def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(tmp_path:
             load = threading.Thread(target=submit)
             load.start()
             # When
-            rolled = roll("--dir", cluster.directory)
+            rolled = commands.run("member", "roll", "--dir", cluster.directory)
             is_over.set()
             load.join()
             # Then
@@ -51,9 +45,9 @@ def test_a_roll_under_load_restarts_every_node_and_runs_each_task_once(tmp_path:
             assert len(keys) > 100
             runs = {int(file.name): file.read_text().count("\n") for file in effects.iterdir()}
             assert runs == dict.fromkeys(keys, 1)
-            refused = roll("--api", apis, "--with", "false {name}")
+            refused = commands.run("member", "roll", "--api", apis, "--with", "false {name}")
             assert refused.returncode == 2
             assert "the remaining nodes were not restarted" in refused.stderr
-            assert "give --with COMMAND" in roll("--api", apis).stderr
+            assert "give --with COMMAND" in commands.run("member", "roll", "--api", apis).stderr
     finally:
         is_over.set()

@@ -12,7 +12,7 @@ from quorate.cluster.node.handlers.absent_handlers import FILE_NAME
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.clusters import WORKERS_TOKEN, Clusters
-from tests.integration.standalone_executor.executor_harness import await_that
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -94,7 +94,7 @@ def test_workers_scale_from_zero_even_after_a_restart_of_the_node(tmp_path: Path
     harness = ClusterHarness(clusters)
     # Given that the only worker has left
     [worker] = harness.cluster.workers
-    await_that((tmp_path / "cluster" / "node1" / FILE_NAME).exists, "no worker came")
+    until((tmp_path / "cluster" / "node1" / FILE_NAME).exists, "no worker came")
     worker.terminate()
     worker.wait(WITHIN_S)
     # When tasks are submitted before and after a restart
@@ -104,18 +104,18 @@ def test_workers_scale_from_zero_even_after_a_restart_of_the_node(tmp_path: Path
     with pytest.raises(Refused):
         harness.submit("never_declared", "")
     # Then an autoscaler sees work, and a new worker runs each task once
-    await_that(harness.work_left_s, "no work is reported")
+    until(harness.work_left_s, "no work is reported")
     harness.cluster.start_worker()
     assert [harness.ended(key) for key in keys] == [TaskState.DONE] * 2
     assert [harness.lines(key) for key in keys] == [["run-1", "effect"]] * 2
-    await_that(lambda: harness.work_left_s() == 0, "the workers could not scale back to zero")
+    until(lambda: harness.work_left_s() == 0, "the workers could not scale back to zero")
     assert sum(lane.started for lane in harness.client.nodes()[0].lanes) >= len(keys)
 
 
 @pytest.mark.slow  # the node waits ten seconds for a worker to come back
 def test_a_task_of_a_lost_worker_is_checked_and_not_rerun(harness: ClusterHarness) -> None:
     key = harness.submit("once", "hangs-after")
-    await_that(lambda: any(line.startswith("pid") for line in harness.lines(key)), "it did not begin")
+    until(lambda: any(line.startswith("pid") for line in harness.lines(key)), "it did not begin")
     # When the worker is killed
     harness.cluster.workers[0].kill()
     harness.cluster.start_worker()

@@ -14,7 +14,8 @@ from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.rpc.node_choice import NodeList
 from quorate.executor.rpc.spreading import NodeLoad
 from tests.integration.remote_workers.raw_worker import RawWorker
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -75,10 +76,10 @@ def test_workers_even_out_when_a_node_is_available_again(
         RemoteWorker(addresses, [HANDLERS], access=ACCESS, slots=1, spread=True) as one,
         RemoteWorker(addresses, [HANDLERS], access=ACCESS, slots=1, spread=True) as other,
     ):
-        await_that(lambda: not (one.why_not_ready() or other.why_not_ready()), "the workers did not connect")
+        until(lambda: not (one.why_not_ready() or other.why_not_ready()), "the workers did not connect")
         assert "echo" not in first.executor.handlers
         first.executor.is_drained = False
-        await_that(lambda: "echo" in first.executor.handlers, "no worker moved")
+        until(lambda: "echo" in first.executor.handlers, "no worker moved")
         assert [node.value("echo", 1) for node in nodes] == [1, 1]
 
 
@@ -88,10 +89,10 @@ def test_a_worker_moves_on_while_its_node_is_still_shutting_down(nodes: tuple[No
     first.offer("work")
     number = busy.task().number
     with RemoteWorker(f"{first.address},{second.address}", [HANDLERS], access=ACCESS, slots=1):
-        await_that(lambda: "echo" in first.executor.handlers, "the worker did not connect")
+        until(lambda: "echo" in first.executor.handlers, "the worker did not connect")
         with ThreadPoolExecutor(1) as thread:
             thread.submit(first.executor.stop, 30.0)
-            await_that(lambda: "echo" in second.executor.handlers, "the worker did not move")
+            until(lambda: "echo" in second.executor.handlers, "the worker did not move")
             late = RawWorker(first.port, headers=ACCESS.headers())
             late.heard("end")
             assert "the node is shutting down" in str(late.error)

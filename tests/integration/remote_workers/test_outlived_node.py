@@ -13,7 +13,8 @@ import pytest
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from tests.clusters import Cluster, Clusters
-from tests.integration.standalone_executor.executor_harness import await_that, is_alive
+from tests.integration.standalone_executor.executor_harness import is_alive
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -57,7 +58,7 @@ def test_runs_of_one_order_key_never_overlap(
         ordered = client.options(order_key="account")
         keys = [ordered.submit("step", str(tmp_path), number).key for number in range(3)]
     runs = tmp_path / "runs"
-    await_that(lambda: runs.exists() and runs.read_text(), "the first task did not start", WITHIN_S)
+    until(lambda: runs.exists() and runs.read_text(), "the first task did not start", WITHIN_S)
     cluster.start_worker(other)
     cluster.until_worker_of(other)
     # When
@@ -66,6 +67,6 @@ def test_runs_of_one_order_key_never_overlap(
         cluster.client.result(key, WITHIN_S)
     # Then the first run wrote its last line before the second run began
     first_pid = int(runs.read_text().split()[0].partition(":")[2])
-    await_that(lambda: not is_alive(first_pid), "the first run did not stop", WITHIN_S)
+    until(lambda: not is_alive(first_pid), "the first run did not stop", WITHIN_S)
     lines = runs.read_text().split()
     assert [run for run, _ in groupby(line.partition(":")[0] for line in lines)] == ["0.1", "0.2", "1.1", "2.1"]

@@ -13,7 +13,8 @@ from quorate.executor import ExecutorError, Lane, Status
 from quorate.executor.rpc import Access
 from quorate.executor.rpc import workers_pb2 as pb
 from tests.integration.remote_workers.raw_worker import RawWorker
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
@@ -242,7 +243,7 @@ def test_tasks_wait_for_a_worker_that_is_being_replaced(harness: ExecutorHarness
     first.say(leaving=pb.Leaving())
     first.heard("drain")
     first.close()
-    await_that(lambda: all(runner.pid for runner in harness.executor.statistics().runners), "the worker did not leave")
+    until(lambda: all(runner.pid for runner in harness.executor.statistics().runners), "the worker did not leave")
     seq = harness.offer(name)
     assert harness.executor.room(Lane.IO_SHORT) > 0
     second = RawWorker(port, handlers=terms(name))
@@ -300,7 +301,7 @@ def test_an_executor_that_stops_lets_its_workers_finish() -> None:
     worker.hang_up()
     stopping.join(10.0)
     assert not stopping.is_alive()
-    await_that(lambda: worker.error is not None or "end" in worker.words, "the stream is still open")
+    until(lambda: worker.error is not None or "end" in worker.words, "the stream is still open")
 
 
 def test_a_stop_reports_a_leased_task_only_when_the_worker_has_stopped_it() -> None:

@@ -15,7 +15,8 @@ import pytest
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor import ExecutorError, Status
 from quorate.executor.rpc import Access, RemoteWorker
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -72,11 +73,11 @@ def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
     caplog.set_level(logging.DEBUG)
     access = shown(certs, "") if door == "certificates" else Access(ca=certs / "ca.crt", token=TOKEN)
     with RemoteWorker(f"127.0.0.1:{ports[door]}", [HANDLERS], access=access, slots=1) as worker:
-        await_that(lambda: "echo" in harness.executor.handlers, "the worker did not come")
+        until(lambda: "echo" in harness.executor.handlers, "the worker did not come")
         assert harness.value("echo", "over TLS") == "over TLS"
         # And when it leaves, it finishes what it has
         seq = harness.offer("wait", str(tmp_path / "started"), str(tmp_path / "go"))
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         leaving = threading.Thread(target=worker.stop)
         leaving.start()
         (tmp_path / "go").touch()
@@ -126,7 +127,7 @@ def test_a_worker_outlasts_a_node_that_stops_during_the_handshake(harness: Execu
             # The second connection is the diagnosis, to which this looks like a rejected certificate.
             context.wrap_socket(stopping.accept()[0], server_side=True).close()
         harness.executor.listen(node, Access(ca=own.ca, certificate=own.certificate, key=own.key, token=TOKEN))
-        await_that(lambda: worker.failure or not worker.why_not_ready(), "the worker did not connect")
+        until(lambda: worker.failure or not worker.why_not_ready(), "the worker did not connect")
         assert worker.failure is None
 
 

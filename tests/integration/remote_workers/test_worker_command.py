@@ -19,7 +19,8 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.server.probes import serving_probes
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor import Status
-from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness
+from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -80,12 +81,12 @@ def test_a_task_can_finish_only_within_the_grace_period(
     with running_worker(
         tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", "--grace-s", grace_s
     ) as worker:
-        await_that(lambda: "work" in harness.executor.handlers, "the worker did not connect")
+        until(lambda: "work" in harness.executor.handlers, "the worker did not connect")
         seq = harness.offer("work")
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         worker.terminate()
         if status is Status.DONE:
-            await_file(tmp_path / "stopping")
+            until_exists(tmp_path / "stopping")
             (tmp_path / "finish").touch()
         assert harness.outcome(seq).status is status
         assert worker.wait(WAIT_S) == 0
@@ -94,7 +95,7 @@ def test_a_task_can_finish_only_within_the_grace_period(
 @pytest.mark.parametrize("options", [(), ("--preload",)])
 def test_sigterm_ends_an_import_that_hangs(tmp_path: Path, silent_node: str, options: tuple[str, ...]) -> None:
     with running_worker(tmp_path, silent_node, "--grace-s", "1h", *options) as worker:
-        await_file(tmp_path / "importing")
+        until_exists(tmp_path / "importing")
         worker.terminate()
         assert worker.wait(WAIT_S) == 0
 
@@ -123,18 +124,18 @@ def get(port: int, path: str) -> tuple[int, str]:
 def test_the_probes_follow_the_life_of_a_worker(harness: ExecutorHarness, tmp_path: Path) -> None:
     node, probes = free_ports(2)
     with running_worker(tmp_path, f"127.0.0.1:{node}", "--probes", f"[::]:{probes}", "--grace-s", "1h") as worker:
-        await_file(tmp_path / "importing")
+        until_exists(tmp_path / "importing")
         assert get(probes, "/livez") == (200, "ok")
         assert get(probes, "/readyz") == (503, "it is starting")
         assert get(probes, "/metrics")[0] == 404
         (tmp_path / "import").touch()
-        await_that(lambda: f"not connected: node 127.0.0.1:{node}" in get(probes, "/readyz")[1], "no reason is given")
+        until(lambda: f"not connected: node 127.0.0.1:{node}" in get(probes, "/readyz")[1], "no reason is given")
         harness.executor.listen(f"127.0.0.1:{node}")
-        await_that(lambda: get(probes, "/readyz") == (200, "ok"), "the worker did not become ready")
+        until(lambda: get(probes, "/readyz") == (200, "ok"), "the worker did not become ready")
         harness.offer("work")
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         worker.terminate()
-        await_file(tmp_path / "stopping")
+        until_exists(tmp_path / "stopping")
         assert get(probes, "/readyz") == (503, "it is stopping")
         (tmp_path / "finish").touch()
         assert worker.wait(WAIT_S) == 0

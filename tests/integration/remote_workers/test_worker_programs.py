@@ -15,7 +15,8 @@ import pytest
 
 from quorate.executor import Status
 from tests.contracts.runners.remote import BUILD_S, Command, go_worker, java_worker, python_worker
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until, until_exists
 
 # The first build downloads many dependencies.
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
@@ -31,7 +32,7 @@ def working(harness: ExecutorHarness, command: Sequence[object], handler: str) -
     program = [str(part).replace("NODE", node) for part in command]
     with subprocess.Popen(program, cwd=ROOT, env={**os.environ, "PYTHONPATH": str(ROOT)}) as worker:
         try:
-            await_that(lambda: handler in harness.executor.handlers, "the worker did not come")
+            until(lambda: handler in harness.executor.handlers, "the worker did not come")
             yield worker
         finally:
             worker.kill()
@@ -50,7 +51,7 @@ def test_a_worker_finishes_its_running_task_after_sigterm(
 ) -> None:
     with working(harness, command(), "wait") as worker:
         seq = harness.offer("wait", str(tmp_path / "started"), str(tmp_path / "go"))
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         worker.send_signal(signal.SIGTERM)
         (tmp_path / "go").touch()
         assert harness.outcome(seq).status is Status.DONE

@@ -18,6 +18,7 @@ from quorate.executor import encode_arguments
 from quorate.executor.running.ipc.frames import FrameReader, encode_frame
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.values.task import Task
+from tests.waiting import until, until_exists
 
 DEADLINE_S = 20.0
 _START = (
@@ -165,18 +166,7 @@ class Runner:
         return self._errors
 
 
-def await_file(path: Path) -> None:
-    end_s = time.monotonic() + DEADLINE_S
-    while not path.exists():
-        assert time.monotonic() < end_s, f"{path} did not appear"
-        select.select([], [], [], 0.002)
-
-
 def await_text(path: Path, text: str) -> None:
     """Wait until the file is not empty, and check that it contains exactly `text`."""
-    await_file(path)
-    end_s = time.monotonic() + DEADLINE_S
-    while not (found := path.read_text()):
-        assert time.monotonic() < end_s, f"{path} stayed empty"
-        select.select([], [], [], 0.002)
-    assert found == text
+    until_exists(path)
+    assert until(path.read_text, f"{path} is not empty") == text

@@ -13,6 +13,7 @@ import pytest
 from quorate.cluster.node import core_affinity
 from quorate.cluster.node.core_affinity import CoreAffinity
 from quorate.executor.running.runners.fork_server_client import ForkServerClient
+from tests.waiting import until
 
 CORES = os.sched_getaffinity(0)
 
@@ -88,9 +89,6 @@ def test_a_fork_server_started_by_a_pinned_thread_uses_all_cores() -> None:
     with ThreadPoolExecutor(1) as pool:
         server = pool.submit(start).result()
     try:
-        deadline = time.monotonic() + WITHIN_S
-        while os.sched_getaffinity(server.pid) != CORES:
-            assert time.monotonic() < deadline, "the fork server is kept to one core"
-            time.sleep(0.02)
+        until(lambda: os.sched_getaffinity(server.pid) == CORES, "the fork server is kept to one core", WITHIN_S)
     finally:
         server.close()

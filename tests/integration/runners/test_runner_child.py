@@ -13,7 +13,8 @@ import pytest
 from quorate.executor import Sample, decode_value
 from quorate.executor.running.ipc.frames import PROTOCOL
 from quorate.executor.values.encoding.payload import lost_value
-from tests.integration.runners.runner_driver import Runner, await_file, await_text
+from tests.integration.runners.runner_driver import Runner, await_text
+from tests.waiting import until_exists
 
 pytestmark = pytest.mark.slow
 
@@ -72,7 +73,7 @@ def test_each_task_in_a_batch_has_its_own_timeout(runner: Runner) -> None:
 @pytest.mark.parametrize("name", ["spin", "doze", "async_doze"])
 def test_cancel_interrupts_a_running_task(runner: Runner, tmp_path: Path, name: str) -> None:
     number = runner.run(name, str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.tell("cancel", number)
     status, _, error, *_ = runner.outcome(number)
     assert (status, error) == ("cancelled", f"the task of handler {name!r} was cancelled")
@@ -83,7 +84,7 @@ def test_cancel_affects_only_the_named_task(runner: Runner, tmp_path: Path) -> N
     ended = runner.run("noop")
     runner.outcome(ended)
     number = runner.run("wait_for", str(tmp_path / "end"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.tell("cancel", ended)
     runner.tell("cancel", number + 1)
     runner.tell("recall", [])  # the reply shows that both were processed
@@ -109,14 +110,14 @@ def test_cancelling_brief_tasks_never_interrupts_a_neighbor(runner: Runner) -> N
 
 def test_a_handler_may_ask_whether_it_was_cancelled(runner: Runner, tmp_path: Path) -> None:
     number = runner.run("ask_whether_cancelled", started=str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.tell("cancel", number)
     assert decode_value(runner.outcome(number)[1]) == "True"
 
 
 def test_a_hanging_task_keeps_its_slot_while_heartbeats_continue(runner: Runner, tmp_path: Path) -> None:
     number = runner.run("stubborn", str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.tell("cancel", number)
     heard = len(runner.messages)
     runner.await_message("beat", after=heard)
@@ -150,7 +151,7 @@ def test_each_task_is_either_run_or_recalled_exactly_once(runner: Runner, tmp_pa
 
 def test_a_task_recalled_before_it_arrives_does_not_run(runner: Runner, tmp_path: Path) -> None:
     first = runner.run("wait_for", str(tmp_path / "end"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.tell("recall", [first, first + 1, first + 2])  # these two are not even sent yet
     assert runner.await_message("recalled")[1] == [first + 1, first + 2]
     numbers = runner.run_many("noop", [((), {})] * 3)
@@ -167,7 +168,7 @@ def test_a_finished_task_is_reported_while_a_slow_one_runs(runner: Runner, tmp_p
         runner.outcome(number)
     # Given one batch of a brief and a slow task
     runner.run_mixed([("noop", ()), (tasks[0], tuple(tasks[1:]))])
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     # When the node tries to recall the slow task
     runner.tell("recall", [first + 1])
     # Then the brief task is reported
@@ -222,7 +223,7 @@ def test_a_forked_child_does_not_lose_a_signal_that_arrives_before_it_runs(runne
 
 def test_a_busy_worker_exits_when_its_node_is_gone(runner: Runner, tmp_path: Path) -> None:
     runner.run("spin", str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.data.close()
     runner.control.close()
     assert runner.process.wait(10) == 0
@@ -231,7 +232,7 @@ def test_a_busy_worker_exits_when_its_node_is_gone(runner: Runner, tmp_path: Pat
 def test_a_drained_worker_finishes_its_tasks_and_exits(runner: Runner, tmp_path: Path) -> None:
     number = runner.run("wait_for", str(tmp_path / "end"), str(tmp_path / "started"))
     behind = runner.run("add", 1, 2)
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     runner.tell("drain")
     (tmp_path / "end").touch()
     assert runner.await_end() == 0

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, decode_value
-from tests.integration.runners.runner_driver import Runner, await_file, await_text
+from tests.integration.runners.runner_driver import Runner, await_text
+from tests.waiting import until_exists
 
 pytestmark = pytest.mark.slow
 
@@ -52,11 +53,11 @@ def test_worker_reports_results_errors_and_invalid_calls(runner: Runner, prefix:
 def test_concurrency_equals_the_number_of_slots(runner: Runner, prefix: str, tmp_path: Path) -> None:
     numbers = [runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(tmp_path / str(n))) for n in range(9)]
     for n in range(8):
-        await_file(tmp_path / str(n))
+        until_exists(tmp_path / str(n))
     assert sorted(number for number, _ in runner.table.running()) == numbers[:8]
     assert runner.table.last_started == numbers[7]
     runner.tell("resize", 9)
-    await_file(tmp_path / "8")
+    until_exists(tmp_path / "8")
     (tmp_path / "end").touch()
     assert {runner.outcome(number)[0] for number in numbers} == {"done"}
     runner.outcome(runner.run(f"{prefix}noop"))
@@ -69,7 +70,7 @@ def test_a_resize_reduces_concurrency(runner: Runner, prefix: str, tmp_path: Pat
     # Given eight running tasks
     numbers = [runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(tmp_path / str(n))) for n in range(8)]
     for n in range(8):
-        await_file(tmp_path / str(n))
+        until_exists(tmp_path / str(n))
     # When the worker is resized to one slot
     runner.tell("resize", 1)
     runner.tell("recall", [])
@@ -96,7 +97,7 @@ def test_cancel_interrupts_only_the_named_task(runner: Runner, form: Form, tmp_p
     name = "spin" if form is Form.THREADS else "async_doze"
     numbers = [runner.run(name, str(tmp_path / str(n))) for n in range(3)]
     for n in range(3):
-        await_file(tmp_path / str(n))
+        until_exists(tmp_path / str(n))
     runner.tell("cancel", numbers[1])
     status, _, error, *_ = runner.outcome(numbers[1])
     assert (status, error) == ("cancelled", f"the task of handler {name!r} was cancelled")
@@ -172,7 +173,7 @@ def test_a_forked_child_never_reports_an_outcome(runner: Runner, prefix: str, tm
 
 def test_a_drained_worker_finishes_its_tasks_and_exits(runner: Runner, prefix: str, tmp_path: Path) -> None:
     numbers = [runner.run(f"{prefix}wait_for", str(tmp_path / "end"), str(tmp_path / str(n))) for n in range(9)]
-    await_file(tmp_path / "0")
+    until_exists(tmp_path / "0")
     runner.tell("drain")
     (tmp_path / "end").touch()
     assert runner.await_end() == 0
@@ -193,7 +194,7 @@ def test_the_heartbeat_names_the_task_that_blocks_the_event_loop(
 ) -> None:
     runner = start_runner(Form.LOOP, slots=8)
     waiting = runner.run("async_wait_for", str(tmp_path / "never"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     holder = runner.run("hold_the_loop", str(tmp_path / "end"))
     while (beat := runner.await_message("beat", after=len(runner.messages)))[3] == 0:
         assert holder not in runner.ended

@@ -21,8 +21,9 @@ from quorate.executor.running.worker_process.reporting.meter import (
     VERY_SHORT_RUN_STRIDE,
     WARMUP_RUNS,
 )
-from tests.integration.runners.runner_driver import Runner, await_file
+from tests.integration.runners.runner_driver import Runner
 from tests.timing import first_undisturbed
+from tests.waiting import until_exists
 
 pytestmark = pytest.mark.slow
 
@@ -105,7 +106,7 @@ def test_concurrent_tasks_make_a_measurement_inexact(start_runner: Callable[...,
     started, go = [tmp_path / f"started {number}" for number in range(3)], tmp_path / "go"
     numbers = [runner.run("wait_for", str(go), str(each)) for each in started]
     for each in started:
-        await_file(each)
+        until_exists(each)
     go.touch()
     for number in numbers:
         runner.outcome(number)

@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form
-from tests.integration.runners.runner_driver import Runner, await_file
+from tests.integration.runners.runner_driver import Runner
+from tests.waiting import until_exists
 
 
 @pytest.mark.parametrize("form", Form)
@@ -51,7 +52,7 @@ def test_output_between_tasks_belongs_to_no_task(start_runner: Callable[..., Run
     runner = start_runner()
     runner.outcome(runner.run("say_later", str(tmp_path / "go"), str(tmp_path / "said")))
     (tmp_path / "go").touch()
-    await_file(tmp_path / "said")
+    until_exists(tmp_path / "said")
     assert runner.outcome(runner.run("noop"))[5] is None
     assert "long after\n" in runner.close()
 

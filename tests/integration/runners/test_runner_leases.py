@@ -16,8 +16,9 @@ from quorate.executor import Form
 from quorate.executor.running.ipc.frames import encode_frame
 from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
 from quorate.executor.running.worker_process.lease_watch import LEASE_CHECK_S, LEASE_EXPIRED_EXIT_CODE
-from tests.integration.runners.runner_driver import Runner, await_file
+from tests.integration.runners.runner_driver import Runner
 from tests.timing import assert_fast_once
+from tests.waiting import until_exists
 
 pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
@@ -35,7 +36,7 @@ def begin(runner: Runner, name: str, folder: Path, *, lease: int, until_s: float
     (folder / "started").unlink(missing_ok=True)
     runner.table.set_lease(LEASE, time.monotonic() + until_s)
     number = runner.run(name, str(folder / "end"), str(folder / "started"), lease=lease)
-    await_file(folder / "started")
+    until_exists(folder / "started")
     return number
 
 
@@ -76,7 +77,7 @@ def test_the_lease_is_checked_after_the_import(start_runner: Start, tmp_path: Pa
     runner.table.set_lease(LEASE, time.monotonic() + FAR_S)
     runner.data.sendall(encode_frame(["load", [["slow_to_load:act", "slow_to_load", None]]]))
     number = runner.run("slow_to_load:act", lease=LEASE)
-    await_file(tmp_path / "loading")
+    until_exists(tmp_path / "loading")
     runner.table.set_lease(LEASE + 1, time.monotonic() + FAR_S)
     (tmp_path / "go on").touch()
     assert runner.outcome(number)[0] == "returned"

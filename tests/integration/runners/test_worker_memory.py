@@ -15,11 +15,12 @@ from quorate import Executor, TaskDead, TaskDied
 from quorate.executor import ExecutorError, HandlerLoadError, Outcome, Status, Task, encode_arguments
 from quorate.executor.retries import is_shared
 from tests.clusters import Clusters
+from tests.commands import QUORATE
 from tests.contracts.runners.compiled import java_source
-from tests.integration.nodes.test_node_start import QUORATE
 from tests.integration.runners import hungry_handlers
 from tests.integration.runners.hungry_handlers import devour, devour_in_subprocess, reserve, share_with_forks
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until_exists
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
@@ -92,7 +93,7 @@ def test_the_node_and_its_other_tasks_survive(
     client = cluster.client
     # Given a running task
     other = client.submit("wait_for", str(tmp_path / "go"))
-    await_file(tmp_path / "go.started")
+    until_exists(tmp_path / "go.started")
     before = client.nodes()[0]
     # When another task exceeds the limit
     with pytest.raises(TaskDead) as failed:

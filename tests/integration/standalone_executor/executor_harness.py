@@ -5,9 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-import time
 from collections.abc import Callable, Collection
-from pathlib import Path
 from typing import Any
 
 import psutil
@@ -25,7 +23,7 @@ from quorate.executor import (
     decode_value,
     encode_arguments,
 )
-from tests.waiting import restart_timeout
+from tests.waiting import restart_timeout, until
 
 WAIT_S = 30.0
 
@@ -323,23 +321,10 @@ class ExecutorHarness:
 
     def await_pids(self) -> None:
         """Wait until the fork server has reported every worker's process ID. A worker can be ready before that."""
-        await_that(lambda: all(runner.pid for runner in self.executor.statistics().runners), "a worker has no pid")
+        until(lambda: all(runner.pid for runner in self.executor.statistics().runners), "a worker has no pid")
 
     def pids(self) -> set[int]:
         return {runner.pid for runner in self.executor.statistics().runners if runner.pid}
-
-
-def await_that(holds: Callable[[], object], what: str, timeout_s: float = WAIT_S) -> None:
-    """Poll until `holds` is true. Use this for state without notifications, such as files and processes."""
-    end_s = time.monotonic() + timeout_s
-    while not holds():
-        assert time.monotonic() < end_s, what
-        threading.Event().wait(0.002)
-    restart_timeout()
-
-
-def await_file(path: Path) -> None:
-    await_that(path.exists, f"{path} did not appear")
 
 
 def is_alive(pid: int) -> bool:

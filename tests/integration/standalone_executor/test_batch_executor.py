@@ -16,7 +16,8 @@ from quorate.executor.retries import is_shared
 from quorate.executor.rpc import RemoteWorker
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
-from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
@@ -104,7 +105,7 @@ def test_tasks_that_must_not_start_are_left_out_and_do_not_share_a_crash(harness
 def test_a_call_does_not_outlive_the_lease_of_any_task(harness: ExecutorHarness, log: Path) -> None:
     harness.executor.hold(9, time.monotonic() + 600)
     seqs = [*offer(harness, log, OTHERS), harness.offer("batched", str(log), "hang", lease=9)]
-    await_that(lambda: calls_in(log), "the call did not start")
+    until(lambda: calls_in(log), "the call did not start")
     harness.executor.hold(9, time.monotonic())
     assert statuses(harness, seqs) == [Status.LOST] * SIZE
 
@@ -120,7 +121,7 @@ def test_a_cancelled_task_leaves_a_waiting_batch(harness: ExecutorHarness, log: 
 
 def test_cancelling_one_running_task_does_not_interrupt_the_others(harness: ExecutorHarness, log: Path) -> None:
     seqs = offer(harness, log, ["watch", *OTHERS])
-    await_that(lambda: calls_in(log), "the call did not start")
+    until(lambda: calls_in(log), "the call did not start")
     assert harness.executor.place(seqs[-1], "batched").running_s is not None
     assert harness.executor.cancel(seqs[0])
     assert statuses(harness, seqs) == [Status.CANCELLED, *[Status.DONE] * len(OTHERS)]
@@ -128,7 +129,7 @@ def test_cancelling_one_running_task_does_not_interrupt_the_others(harness: Exec
 
 def test_a_call_is_interrupted_once_all_its_tasks_are_cancelled(harness: ExecutorHarness, log: Path) -> None:
     seqs = offer(harness, log, ["hang"] * SIZE)
-    await_that(lambda: calls_in(log), "the call did not start")
+    until(lambda: calls_in(log), "the call did not start")
     for seq in seqs:
         assert harness.executor.cancel(seq)
     assert statuses(harness, seqs) == [Status.CANCELLED] * SIZE
@@ -136,7 +137,7 @@ def test_a_call_is_interrupted_once_all_its_tasks_are_cancelled(harness: Executo
 
 def test_killing_one_task_costs_the_others_no_attempt(harness: ExecutorHarness, log: Path) -> None:
     seqs = offer(harness, log, [*OTHERS, "hang"])
-    await_that(lambda: calls_in(log), "the call did not start")
+    until(lambda: calls_in(log), "the call did not start")
     harness.executor.return_or_interrupt(seqs[-1:], kill_after_s=0.0)
     assert statuses(harness, seqs) == [*[Status.LOST] * len(OTHERS), Status.CANCELLED]
 

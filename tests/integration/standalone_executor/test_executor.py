@@ -24,7 +24,8 @@ from quorate.executor import (
 )
 from quorate.executor.engine import owner_thread
 from quorate.executor.values.encoding.payload import lost_value
-from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, await_file
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness
+from tests.waiting import until_exists
 
 Make = Callable[..., ExecutorHarness]
 ADD_PAUSED = Limits(paused_handlers=frozenset({"add"}))
@@ -94,7 +95,7 @@ def test_queued_and_running_tasks_can_be_cancelled(make_harness: Make, tmp_path:
     one = make_harness(2, limits=ADD_PAUSED)
     two = [one.offer("wait_for", str(tmp_path / "never"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
-        await_file(tmp_path / f"started{n}")
+        until_exists(tmp_path / f"started{n}")
     waiting = one.offer("add", 1, 2)
     # When
     assert one.executor.cancel(waiting)
@@ -113,7 +114,7 @@ def test_threads_and_coroutines_are_cancelled_one_by_one(make_harness: Make, tmp
     one = make_harness()
     two = [one.offer(name, str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
-        await_file(tmp_path / f"started{n}")
+        until_exists(tmp_path / f"started{n}")
     one.await_pids()
     before = one.pids()
     assert one.executor.cancel(two[0])
@@ -126,7 +127,7 @@ def test_threads_and_coroutines_are_cancelled_one_by_one(make_harness: Make, tmp
 def test_a_task_that_ignores_cancellation_is_killed_on_request(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
     seq = one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     assert one.executor.cancel(seq, kill_after_s=0.1)
     outcome = one.outcome(seq)
     assert (outcome.status, "cancellation" in (outcome.error or "")) == (Status.CANCELLED, True)
@@ -136,7 +137,7 @@ def test_stop_returns_unstarted_tasks(make_harness: Make, tmp_path: Path) -> Non
     one = make_harness(2, limits=ADD_PAUSED)
     running = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
-        await_file(tmp_path / f"started{n}")
+        until_exists(tmp_path / f"started{n}")
     waiting = one.offer("add", 1, 2)
     stopper = threading.Thread(target=one.executor.stop, args=(20.0,))
     stopper.start()
@@ -163,7 +164,7 @@ def test_stop_waits_for_the_stop_hooks_of_idle_workers_but_not_for_tasks_beyond_
     idle.await_pids()
     pids = {runner.pid for runner in idle.executor.statistics().runners if runner.state == "ready"}
     running = busy.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     # When
     monkeypatch.setattr(owner_thread, "HOOKS_S", 3600.0)  # waiting for the busy worker would time the test out
     idle.executor.stop(0.0)

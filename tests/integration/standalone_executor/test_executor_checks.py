@@ -20,7 +20,8 @@ from quorate.executor import (
     Task,
     encode_arguments,
 )
-from tests.integration.standalone_executor.executor_harness import WAIT_S, await_file
+from tests.integration.standalone_executor.executor_harness import WAIT_S
+from tests.waiting import until_exists
 
 pytestmark = pytest.mark.slow
 
@@ -226,7 +227,7 @@ def test_a_check_cannot_be_submitted_as_a_task(harness: CheckHarness) -> None:
 def test_a_cancelled_check_frees_its_sequence_number_for_the_task(harness: CheckHarness, tmp_path: Path) -> None:
     task = harness.task("slow", "waits", str(tmp_path / "asked"))
     harness.executor.check([task])
-    await_file(tmp_path / "asked")
+    until_exists(tmp_path / "asked")
     assert harness.executor.cancel(task.seq)
     asked = harness.outcome(task)
     assert (asked.status, asked.checked) == (Status.CANCELLED, (Answer.UNKNOWN, "the check of 'slow' was cancelled"))
@@ -256,7 +257,7 @@ def test_stop_returns_unstarted_checks(tmp_path: Path, monkeypatch: pytest.Monke
     harness = CheckHarness("stopped_checked_handlers")
     tasks = [harness.task("slow", "waits", str(tmp_path / f"{n}")) for n in range(20)]
     harness.executor.check(tasks)
-    await_file(tmp_path / "0")
+    until_exists(tmp_path / "0")
     harness.executor.stop(0.0)
     outcomes = [harness.outcome(task) for task in tasks]
     assert all(outcome.checked is not None and outcome.checked.answer is Answer.UNKNOWN for outcome in outcomes)

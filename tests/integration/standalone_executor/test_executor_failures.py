@@ -12,14 +12,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Executor, Form, Lane, Reason, Status, Task, encode_arguments
-from tests.integration.standalone_executor.executor_harness import (
-    WAIT_S,
-    ExecutorHarness,
-    await_file,
-    await_that,
-    is_alive,
-    kill,
-)
+from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, is_alive, kill
+from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.slow
 
@@ -61,7 +55,7 @@ def test_a_kill_from_outside_fails_only_the_task_in_that_worker(make_harness: Ma
     one = make_harness(2)
     runs = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(2)]
     for n in range(2):
-        await_file(tmp_path / f"started{n}")
+        until_exists(tmp_path / f"started{n}")
     one.await_pids()
     busy = [runner.pid for runner in one.executor.statistics().runners if runner.running]
     kill(busy[0])
@@ -90,7 +84,7 @@ def test_a_crash_in_a_thread_worker_charges_all_its_running_tasks(make_harness: 
     """The executor cannot know which of them caused it."""
     one = make_harness()
     neighbour = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     assert one.run("crash_in_thread").status is Status.DIED
     assert one.outcome(neighbour).status is Status.DIED
 
@@ -109,11 +103,11 @@ def test_the_worker_of_an_uninterruptible_thread_is_replaced_after_its_other_tas
 ) -> None:
     one = make_harness()
     first = one.offer("wait_in_thread", str(tmp_path / "go"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     one.await_pids()
     (runner,) = [each for each in one.executor.statistics().runners if each.running]
     deaf = one.offer("deaf_thread", str(tmp_path / "never"))
-    await_that(lambda: any("did not stop" in reason.why for reason in one.executor.reasons()), "no reason was recorded")
+    until(lambda: any("did not stop" in reason.why for reason in one.executor.reasons()), "no reason was recorded")
     assert one.value("wait_in_thread", str(tmp_path), str(tmp_path / "started")) != runner.pid
     assert one.outcomes.keys().isdisjoint({first, deaf})
     (tmp_path / "go").touch()
@@ -125,9 +119,9 @@ def test_the_worker_of_an_uninterruptible_thread_is_replaced_after_its_other_tas
 def test_a_blocking_call_in_a_coroutine_kills_no_task(make_harness: Make, tmp_path: Path, handler: str) -> None:
     one, gate = make_harness(), tmp_path / "gate"
     neighbour = one.offer("wait_in_loop", str(gate), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     blocking = one.offer(handler, str(gate))
-    await_that(lambda: any("blocks its event loop" in each.why for each in one.executor.reasons()), "it is not noticed")
+    until(lambda: any("blocks its event loop" in each.why for each in one.executor.reasons()), "it is not noticed")
     assert one.value("later", 7) == 7  # in a new loop
     gate.touch()
     assert [one.outcome(seq).status for seq in (neighbour, blocking)] == [Status.DONE] * 2
@@ -148,7 +142,7 @@ async def ping(): pass
     try:
         one.offer("ping")
         # The delay has doubled twice, which it does not for a worker that reports itself ready and then crashes.
-        await_that(lambda: any(each.decision == "replace in 0.4 s" for each in one.executor.reasons()), "no backoff")
+        until(lambda: any(each.decision == "replace in 0.4 s" for each in one.executor.reasons()), "no backoff")
         assert any("left an event loop running" in each.why for each in one.executor.reasons())
     finally:
         one.executor.stop(0.0)
@@ -157,7 +151,7 @@ async def ping(): pass
 def test_only_the_task_that_blocks_the_event_loop_is_charged(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
     neighbour = one.offer("wait_in_loop", str(tmp_path / "never"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     stuck = one.run("hang_the_loop")
     assert (stuck.status, "5 s" in (stuck.error or "")) == (Status.TIMED_OUT, True), stuck
     assert one.outcome(neighbour).status is Status.LOST
@@ -179,7 +173,7 @@ def test_a_runner_that_grows_is_replaced_without_losing_a_task(make_harness: Mak
         time.sleep(0.05)  # bounds the growth between two heartbeats
         return any("MB" in reason.why for reason in one.executor.reasons()) and not is_alive(pids[0])
 
-    await_that(is_replaced, "a process that grows without bound was kept")
+    until(is_replaced, "a process that grows without bound was kept")
     assert one.executor.statistics().died == 0
     assert one.value("rich", 1) != pids[0]
 
@@ -196,7 +190,7 @@ def test_a_module_that_breaks_later_is_reloaded_with_backoff_and_a_reason(
 
     for pid in one.pids():
         kill(pid)
-    await_that(lambda: len(reasons()) >= 3, "the reason is not shown")
+    until(lambda: len(reasons()) >= 3, "the reason is not shown")
     assert any(" s" in reason.decision for reason in reasons()), reasons()  # "replace in 0.4 s"
     (tmp_path / f"{module}.py").write_text(
         "from quorate.executor import handler\n@handler\ndef add(a, b): return a + b\n"
@@ -209,7 +203,7 @@ def test_the_fork_server_may_die_and_runners_are_still_replaced(make_harness: Ma
     before = one.pids()
     for _ in range(3):
         # A worker forked by the previous fork server may run the task before the next fork server exists.
-        await_that(lambda: one.executor.fork_server_pid is not None, "there is no fork server")
+        until(lambda: one.executor.fork_server_pid is not None, "there is no fork server")
         kill(one.executor.fork_server_pid)
         for pid in one.pids():
             kill(pid)
@@ -226,13 +220,13 @@ def test_a_warm_spare_takes_over_immediately(make_harness: Make, tmp_path: Path,
         runners = one.executor.statistics().runners
         return sum(runner.form is Form.PROCESS and runner.state == "ready" for runner in runners)
 
-    await_that(lambda: ready() == 3, "two workers and a warm spare were expected")
+    until(lambda: ready() == 3, "two workers and a warm spare were expected")
     source = tmp_path / f"{module}.py"
     source.write_text("import time\ntime.sleep(1000)\n" + source.read_text())
     kill(one.value("pid"))
     for _ in range(2):
         assert one.value("add", 1, 2) == 3
-    await_that(lambda: ready() == 2, "only the two surviving workers should be ready")
+    until(lambda: ready() == 2, "only the two surviving workers should be ready")
 
 
 def test_no_process_remains_when_the_program_is_killed(tmp_path: Path, module: str) -> None:
@@ -243,28 +237,28 @@ def test_no_process_remains_when_the_program_is_killed(tmp_path: Path, module: s
             one = ExecutorHarness([module], workers=2)
             one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
             one.offer("keep_the_interpreter", str(tmp_path / "started too"))
-            await_file(tmp_path / "started")
-            await_file(tmp_path / "started too")
+            until_exists(tmp_path / "started")
+            until_exists(tmp_path / "started too")
             pids = [*one.pids(), one.executor.fork_server_pid]
             (tmp_path / "pids.new").write_text(" ".join(str(pid) for pid in pids))
             (tmp_path / "pids.new").rename(tmp_path / "pids")
             signal.pause()
         finally:
             os._exit(1)
-    await_file(tmp_path / "pids")
+    until_exists(tmp_path / "pids")
     pids = [int(pid) for pid in (tmp_path / "pids").read_text().split()]
     assert all(is_alive(pid) for pid in pids)
     os.kill(program, signal.SIGKILL)
     os.waitpid(program, 0)
     for pid in pids:
-        await_that(lambda pid=pid: not is_alive(pid), f"process {pid} is still there")
+        until(lambda pid=pid: not is_alive(pid), f"process {pid} is still there")
 
 
 def test_a_handler_that_turns_long_does_not_keep_short_ones_waiting(make_harness: Make, tmp_path: Path) -> None:
     """The long tasks block their workers until the test releases them, and are relabeled meanwhile."""
     one = make_harness(2)
     stuck = [one.offer("wait_for", str(tmp_path / "go"), str(tmp_path / f"started{n}")) for n in range(6)]
-    await_file(tmp_path / "started0")
+    until_exists(tmp_path / "started0")
     for _ in range(20):
         assert one.value("add", 1, 2) == 3
     one.until(lambda: any(label.handler == "wait_for" for label in one.labels), "no label was learnt")

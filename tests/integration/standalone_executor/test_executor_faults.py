@@ -16,7 +16,8 @@ from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -43,7 +44,7 @@ def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     seqs += [one.offer("wait_in_thread", str(tmp_path / "end"), str(tmp_path / "in thread"))]
     ending = one.offer("wait_in_loop", str(tmp_path / "end"), str(tmp_path / "in loop"))
     for each in ("started0", "in thread", "in loop"):
-        await_file(tmp_path / each)
+        until_exists(tmp_path / each)
 
     def fail(*_: object, **__: object) -> None:
         raise error("broken on purpose")
@@ -59,7 +60,7 @@ def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     assert statuses <= {Status.DONE, Status.LOST, Status.RETURNED}
     if part in (Labels, Sender):
         assert Status.DONE in {one.outcomes[seq].status for seq in (seqs[-1], ending)}
-    await_that(lambda: not one.executor._owner.thread.is_alive(), "the thread goes on")
+    until(lambda: not one.executor._owner.thread.is_alive(), "the thread goes on")
     with pytest.raises(ExecutorStopped):
         one.offer("add", 1, 2)
     assert "broken on purpose" in (one.executor._owner.failure or "")

@@ -16,7 +16,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Executor, Outcome, Status, Task, encode_arguments
-from tests.integration.standalone_executor.executor_harness import await_that, kill
+from tests.integration.standalone_executor.executor_harness import kill
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
@@ -103,7 +104,7 @@ def test_repeated_worker_kills_lose_no_task_and_charge_only_the_running_one(
                 pids[:] = [r.pid for r in stream.executor.statistics().runners if r.pid and r.pid not in killed]
                 return bool(pids)
 
-            await_that(find, f"no runner is there any more (SEED={seed})")
+            until(find, f"no runner is there any more (SEED={seed})")
             victim = chance.choice(pids)
             if kill(victim):
                 killed.add(victim)

@@ -14,13 +14,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor.running.runners.fork_server_client import ForkServerClient
-from tests.integration.standalone_executor.executor_harness import (
-    ExecutorHarness,
-    await_file,
-    await_that,
-    is_alive,
-    kill,
-)
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, is_alive, kill
+from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.timeout(60)
 
@@ -59,7 +54,7 @@ class Apart:
                 traceback.print_exc()
             finally:
                 os._exit(1)
-        await_file(folder / "pids")
+        until_exists(folder / "pids")
         self.pids = [int(pid) for pid in (folder / "pids").read_text().split()[:-1]]
 
     def end(self) -> None:
@@ -88,8 +83,8 @@ def begin_what_cannot_end_itself(one: ExecutorHarness, folder: Path) -> list[int
     """Start one task that ignores interrupts and one that holds the GIL. Return the workers' process IDs."""
     one.offer("deaf", str(folder / "started"), str(folder / "never"))
     one.offer("keep_the_interpreter", str(folder / "started too"))
-    await_file(folder / "started")
-    await_file(folder / "started too")
+    until_exists(folder / "started")
+    until_exists(folder / "started too")
     return list(one.pids())
 
 
@@ -105,8 +100,8 @@ def test_last_will_runs_once_after_the_program_and_its_workers_are_dead(
     program = live_apart(live)
     assert all(is_alive(pid) for pid in program.pids)
     program.end()
-    await_file(tmp_path / "executed")
-    await_that(lambda: (tmp_path / "executed").read_text(), "it says nothing")
+    until_exists(tmp_path / "executed")
+    until(lambda: (tmp_path / "executed").read_text(), "it says nothing")
     assert (tmp_path / "executed").read_text() == "last []\n"
 
 
@@ -120,7 +115,7 @@ def test_last_will_does_not_run_after_a_stop_or_a_withdrawal(tmp_path: Path, mod
         fork_server = one.executor.fork_server_pid
         one.executor.stop(0.0)
         assert fork_server is not None
-        await_that(lambda fork_server=fork_server: not is_alive(fork_server), "the fork server is still there")
+        until(lambda fork_server=fork_server: not is_alive(fork_server), "the fork server is still there")
         assert not (tmp_path / "executed").exists()
 
 
@@ -133,11 +128,11 @@ def test_a_replacement_fork_server_runs_no_last_will_because_it_cannot_track_ear
         first = one.executor.fork_server_pid
         assert first is not None
         kill(first)
-        await_that(lambda: one.executor.fork_server_pid not in (first, None), "there is no second fork server")
+        until(lambda: one.executor.fork_server_pid not in (first, None), "there is no second fork server")
         one.executor.last_will(will(tmp_path, "never"))
         before = one.pids()
         kill(max(before))
-        await_that(lambda: one.pids() - before, "the second fork server forks none")
+        until(lambda: one.pids() - before, "the second fork server forks none")
         second = one.executor.fork_server_pid
         assert second is not None
         return [*one.pids(), second]
@@ -145,7 +140,7 @@ def test_a_replacement_fork_server_runs_no_last_will_because_it_cannot_track_ear
     program = live_apart(live)
     program.end()
     for pid in program.pids:
-        await_that(lambda pid=pid: not is_alive(pid), f"process {pid} is still there")
+        until(lambda pid=pid: not is_alive(pid), f"process {pid} is still there")
     assert not (tmp_path / "executed").exists()
 
 
@@ -162,11 +157,11 @@ def test_last_will_waits_for_the_program_to_exit_even_after_its_socket_closes(
 
     program = live_apart(live)
     (fork_server,) = program.pids
-    await_that(lambda: not sockets(fork_server), "it does not let go")
+    until(lambda: not sockets(fork_server), "it does not let go")
     for _ in range(3):  # gives a fork server that does not wait time to run the will too early
         subprocess.run(will(tmp_path / "elsewhere", "check"), stderr=subprocess.DEVNULL, check=False)
     program.end()
-    await_that(lambda: (tmp_path / "executed").exists() and (tmp_path / "executed").read_text(), "no will")
+    until(lambda: (tmp_path / "executed").exists() and (tmp_path / "executed").read_text(), "no will")
     # the fork server itself runs the will
     assert (tmp_path / "executed").read_text() == f"late [{str(fork_server)!r}]\n"
 

@@ -11,14 +11,9 @@ import pytest
 
 from quorate.executor import Form, Limits, Status
 from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
-from tests.integration.standalone_executor.executor_harness import (
-    ExecutorHarness,
-    await_file,
-    await_that,
-    is_alive,
-    kill,
-)
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, is_alive, kill
 from tests.timing import assert_fast_once
+from tests.waiting import until, until_exists
 
 pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
@@ -40,7 +35,7 @@ def hold(one: ExecutorHarness, lease: int = LEASE, for_s: float = FAR_S) -> floa
 def begin(one: ExecutorHarness, handler: str, folder: Path, name: str, *, lease: int) -> int:
     """Start a task that runs until the file "go" exists, and return its sequence number."""
     seq = one.offer(handler, str(folder / "go"), str(folder / name), lease=lease)
-    await_file(folder / name)
+    until_exists(folder / name)
     return seq
 
 
@@ -51,7 +46,7 @@ def assert_lost_in_time(one: ExecutorHarness, started: Path, handler: str, *argu
         started.unlink(missing_ok=True)
         hold(one)  # starting a worker can take longer than the short lease
         seq = one.offer(handler, *arguments, str(started), lease=LEASE)
-        await_file(started)
+        until_exists(started)
         until_s = hold(one, for_s=SOON_S)
         assert one.outcome(seq).status is Status.LOST
         return time.monotonic() - until_s
@@ -167,7 +162,7 @@ def test_return_or_interrupt_recalls_tasks_from_a_batch(make_harness: Make, tmp_
 def test_return_or_interrupt_kills_a_task_that_ignores_cancellation(make_harness: Make, tmp_path: Path) -> None:
     one = make_harness()
     seq = one.offer("deaf", str(tmp_path / "started"), str(tmp_path / "never"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     one.executor.return_or_interrupt([seq], kill_after_s=0.1)
     assert one.outcome(seq).status is Status.CANCELLED
 
@@ -192,7 +187,7 @@ def test_an_abandoned_leased_task_is_reported_only_when_its_worker_is_gone(
     free = begin(one, neighbour, tmp_path, "free", lease=0)
     pid = runner_of(one, form_of(handler))
     seq = one.offer(handler, str(tmp_path / "never"), lease=LEASE)
-    await_that(
+    until(
         lambda: any(each.pid == pid and each.state == "draining" for each in one.executor.statistics().runners),
         "its process stays",
     )
@@ -214,7 +209,7 @@ def test_an_abandoned_leased_task_is_reported_when_it_finally_stops(
     free = begin(one, neighbour, tmp_path, "free", lease=0)
     pid = runner_of(one, form_of(handler))
     seq = one.offer(handler, str(tmp_path / "stop"), lease=LEASE)
-    await_that(
+    until(
         lambda: any(each.pid == pid and each.state == "draining" for each in one.executor.statistics().runners),
         "it was not given up",
     )
@@ -231,8 +226,6 @@ def test_stop_reports_withheld_outcomes(make_harness: Make, tmp_path: Path) -> N
     hold(one)
     begin(one, "wait_in_thread", tmp_path, "free", lease=0)
     seq = one.offer("deaf_thread", str(tmp_path / "never"), lease=LEASE)
-    await_that(
-        lambda: any(each.state == "draining" for each in one.executor.statistics().runners), "it was not given up"
-    )
+    until(lambda: any(each.state == "draining" for each in one.executor.statistics().runners), "it was not given up")
     one.executor.stop(0.0)
     assert one.outcomes[seq].status is Status.TIMED_OUT

@@ -8,13 +8,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Form, Status
-from tests.integration.standalone_executor.executor_harness import (
-    ExecutorHarness,
-    await_file,
-    await_that,
-    is_alive,
-    kill,
-)
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, is_alive, kill
+from tests.waiting import until, until_exists
 
 pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
 
@@ -138,7 +133,7 @@ def test_a_pool_that_outlives_its_time_limit_ends_with_the_handler(harness: Exec
     folder.mkdir()
     assert harness.run("has_a_pool", str(folder)).status is Status.TIMED_OUT
     assert pids(folder)
-    await_that(lambda: not any(map(is_alive, pids(folder))), "processes of the pool run on")
+    until(lambda: not any(map(is_alive, pids(folder))), "processes of the pool run on")
 
 
 def test_subprocesses_die_with_the_worker_unless_they_have_their_own_session(
@@ -147,8 +142,8 @@ def test_subprocesses_die_with_the_worker_unless_they_have_their_own_session(
     folder = tmp_path / "programs"
     folder.mkdir()
     assert harness.run("starts_programs", str(folder)).status is Status.DIED
-    await_file(folder / "independent")
-    await_that(lambda: not any(map(is_alive, pids(folder))), "a program runs on")
+    until_exists(folder / "independent")
+    until(lambda: not any(map(is_alive, pids(folder))), "a program runs on")
     independent = int((folder / "independent").read_text())
     assert is_alive(independent)
     kill(independent)

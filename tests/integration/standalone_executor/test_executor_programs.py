@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that, is_alive
+from tests.integration.standalone_executor.executor_harness import WAIT_S, is_alive
+from tests.waiting import until
 
 pytestmark = pytest.mark.slow
 
@@ -88,7 +89,7 @@ def test_workers_exit_with_the_program_even_if_its_forked_child_lives_on(tmp_pat
         child, *ours = map(int, program.stdout.readline().split())
         try:
             program.wait(WAIT_S)
-            await_that(lambda: not any(map(is_alive, ours)), "workers outlive their program")
+            until(lambda: not any(map(is_alive, ours)), "workers outlive their program")
             assert is_alive(child)
         finally:
             os.kill(child, signal.SIGKILL)

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Guarantee, Source, SourceState, Status
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until, until_exists
 
 WHERE = """
 import os, sys
@@ -98,7 +99,7 @@ def test_a_reload_under_load_runs_every_task_exactly_once(shop: Callable[..., Sh
     made = shop(one=STAMP.format(version="1", then="pass"))
     harness, effects, held = made.harness, tmp_path / "effects", tmp_path / "held"
     old = harness.offer("hold", str(held))
-    await_file(held)
+    until_exists(held)
     sent: list[int] = []
 
     def send_until(holds: Callable[[], bool]) -> None:
@@ -158,14 +159,14 @@ def test_an_unloaded_source_has_no_handlers_until_it_is_loaded_again(shop: Calla
     assert made.harness.run("second").status is Status.UNKNOWN_HANDLER
     assert made.harness.run("first").status is Status.DONE
     made.load("two", "1", WHERE.format(name="second"))
-    await_that(lambda: made.harness.run("second").status is Status.DONE, "it did not come back")
+    until(lambda: made.harness.run("second").status is Status.DONE, "it did not come back")
 
 
 def test_a_version_that_cannot_keep_the_promised_guarantee_is_refused(shop: Callable[..., Shop]) -> None:
     checked = "from quorate.executor import handler\n@handler(check=lambda: True, settle_s=0.1)\ndef pay(): pass\n"
     made = shop(one=checked, guarantee=Guarantee.EXACTLY_ONCE)
     made.load("one", "2", "from quorate.executor import handler\n@handler\ndef pay(): pass\n")
-    await_that(lambda: made.state("one")[2], "nothing is said of it")
+    until(lambda: made.state("one")[2], "nothing is said of it")
     version, state, why = made.state("one")
     assert (version, state) == ("1", SourceState.READY)
     assert "version 2 was rejected, and version 1 stays in use: the default guarantee is 'exactly-once'" in why

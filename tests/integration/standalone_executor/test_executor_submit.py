@@ -28,7 +28,8 @@ from quorate.executor import (
     TaskFailed,
     TaskTimedOut,
 )
-from tests.integration.standalone_executor.executor_harness import WAIT_S, await_file
+from tests.integration.standalone_executor.executor_harness import WAIT_S
+from tests.waiting import until_exists
 
 pytestmark = pytest.mark.slow
 
@@ -244,7 +245,7 @@ def test_a_future_is_cancelled_while_it_waits_and_while_it_runs(
     executor: Executor, functions: ModuleType, tmp_path: Path
 ) -> None:
     running = executor.submit(functions.wait_for, str(tmp_path / "never"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     executor.tune(Limits(paused_handlers=frozenset({"functions_under_test:wait_for"})))  # keeps the next task queued
     waiting = executor.submit(functions.wait_for, str(tmp_path / "never"), str(tmp_path / "another"))
     assert waiting.cancel()
@@ -271,7 +272,7 @@ def test_other_tasks_in_a_crashed_batch_get_their_results(executor: Executor, fu
 def test_leaving_the_with_block_waits_for_submitted_tasks(functions: ModuleType, tmp_path: Path) -> None:
     with Executor(workers=1) as executor:
         future = executor.submit(functions.wait_for, str(tmp_path / "go"), str(tmp_path / "started"))
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         threading.Thread(target=(tmp_path / "go").touch).start()
     assert future.result(0) is None
     with pytest.raises(ExecutorStopped):
@@ -281,7 +282,7 @@ def test_leaving_the_with_block_waits_for_submitted_tasks(functions: ModuleType,
 def test_stop_fails_pending_futures(functions: ModuleType, tmp_path: Path) -> None:
     executor = Executor(workers=1)
     running = executor.submit(functions.wait_for, str(tmp_path / "never"), str(tmp_path / "started"))
-    await_file(tmp_path / "started")
+    until_exists(tmp_path / "started")
     executor.stop(0.0)
     with pytest.raises((ExecutorStopped, TaskDied)):
         running.result(WAIT_S)

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from quorate.executor.running.worker_process.side_thread import BEAT_EVERY_S
-from tests.integration.standalone_executor.executor_harness import await_file, await_that
+from tests.waiting import until, until_exists
 
 MISSED_BEATS = 4
-BUSY_WAKEUPS = 20  # more than a dozing thread has before `await_that` gives up
+BUSY_WAKEUPS = 20  # more than a dozing thread has before `until` gives up
 
 
 def side_thread_wakeups(pid):
@@ -28,14 +28,14 @@ def test_an_idle_worker_sleeps_until_its_next_task(make_harness, tmp_path, handl
         seen_at = first_seen_at.setdefault(side_thread_wakeups(pid), time.monotonic())
         return time.monotonic() - seen_at > MISSED_BEATS * BEAT_EVERY_S
 
-    await_that(is_dozing, "the idle worker keeps waking up")
+    until(is_dozing, "the idle worker keeps waking up")
 
     seq = one.offer(handler, str(go), str(started))
-    await_file(started)
+    until_exists(started)
     one.await_pids()
     busy = one.executor.place(seq, handler).pid
     before = side_thread_wakeups(busy)
 
-    await_that(lambda: side_thread_wakeups(busy) > before + BUSY_WAKEUPS, "the busy worker sends no heartbeats")
+    until(lambda: side_thread_wakeups(busy) > before + BUSY_WAKEUPS, "the busy worker sends no heartbeats")
     go.touch()
     assert one.outcome(seq).error is None

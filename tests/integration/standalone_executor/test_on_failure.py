@@ -13,7 +13,7 @@ import pytest
 
 from quorate.executor import Executor, Outcome, Task, encode_arguments
 from quorate.executor.running.worker_process.reporting.failure_reports import WAITING_MAX
-from tests.integration.standalone_executor.executor_harness import WAIT_S, await_that
+from tests.integration.standalone_executor.executor_harness import WAIT_S
 from tests.waiting import until
 
 SHOP = """
@@ -115,7 +115,7 @@ def test_hook_is_called_for_failed_runs_only(shop: Executor, ended: list[Outcome
     }
     run(shop, ended, *errors, "works", "is_busy")
     told = tmp_path / "told"
-    await_that(lambda: told.exists() and len(told.read_text().splitlines()) >= len(errors), "not all were told")
+    until(lambda: told.exists() and len(told.read_text().splitlines()) >= len(errors), "not all were told")
     assert sorted(told.read_text().splitlines()) == sorted(
         f"{name} {100 + at} 2 {error}" for at, (name, error) in enumerate(errors.items())
     )
@@ -124,7 +124,7 @@ def test_hook_is_called_for_failed_runs_only(shop: Executor, ended: list[Outcome
 def test_hook_is_called_when_a_task_kills_its_worker(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
     run(shop, ended, "dies")
     told = tmp_path / "told"
-    await_that(lambda: told.exists() and told.read_text() == "dies 100 2 TaskDied nobody\n", "it was not told")
+    until(lambda: told.exists() and told.read_text() == "dies 100 2 TaskDied nobody\n", "it was not told")
 
 
 def test_a_hanging_hook_delays_no_task(shop: Executor, ended: list[Outcome], tmp_path: Path) -> None:
@@ -169,7 +169,7 @@ def test_the_example_for_sentry_sends_the_traceback_and_the_task(
         with Executor(["sentry_shop"], workers=1, on_outcomes=ended.extend) as executor:
             executor.start()
             executor.offer([Task(0, 7, 3, "charge", encode_arguments((5,), {}))])
-            await_that(lambda: bool(sentry.events), "Sentry heard nothing")
+            until(lambda: bool(sentry.events), "Sentry heard nothing")
         [event] = sentry.events
     finally:
         sentry.shutdown()

@@ -9,7 +9,8 @@ import pytest
 
 from quorate.executor import HandlerError, Status, decode_value, handler
 from quorate.executor.handlers.source import of_modules
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that, kill
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, kill
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -72,7 +73,7 @@ def deploy(tmp_path, monkeypatch):
 def test_exactly_that_many_tasks_run_with_the_model_loaded(deploy, tmp_path, options, is_async, processes):
     harness = deploy(options, processes, is_async=is_async)
     seqs = harness.offer_many("infer", [(str(tmp_path / "gate"),)] * 20)
-    await_that(lambda: len(harness.executor.longest(20)) == 5, "the slots were not filled")
+    until(lambda: len(harness.executor.longest(20)) == 5, "the slots were not filled")
     assert harness.value("other") == 0
     assert harness.executor.use(["infer"]) == {"infer": (15, 5)}
     (tmp_path / "gate").touch()
@@ -91,16 +92,16 @@ def test_a_killed_worker_is_replaced(deploy):
     harness = deploy("concurrency=1", 1)
     first, _, _ = harness.value("infer")
     kill(first)
-    await_that(lambda: first not in harness.pids(), "the exit was not noticed")
+    until(lambda: first not in harness.pids(), "the exit was not noticed")
     assert harness.value("infer")[1] == 1
 
 
 def test_a_new_version_loads_its_model_once_the_old_one_has_finished(deploy, tmp_path):
     harness = deploy("concurrency=1", 1)
     running = harness.offer("infer", str(tmp_path / "gate"))
-    await_that(lambda: harness.executor.longest(1), "the task did not start")
+    until(lambda: harness.executor.longest(1), "the task did not start")
     deploy("concurrency=1", 1, version=2)
-    await_that(lambda: any("another version" in each.why for each in harness.executor.reasons()), "no reload")
+    until(lambda: any("another version" in each.why for each in harness.executor.reasons()), "no reload")
     waiting = harness.offer("infer")
     (tmp_path / "gate").touch()
     assert harness.outcome(running).status is Status.DONE
@@ -112,7 +113,7 @@ BROKEN = "raise OSError('no model')"
 
 def settled(harness):
     """Wait until the workers of the newest version have started or failed to, and return the source's status."""
-    await_that(lambda: not harness.executor.sources()[0].is_loading, "the source is still loading")
+    until(lambda: not harness.executor.sources()[0].is_loading, "the source is still loading")
     return harness.executor.sources()[0]
 
 

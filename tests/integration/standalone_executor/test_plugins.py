@@ -19,7 +19,8 @@ from quorate.executor import Source, Status
 from quorate.executor.errors import PluginRefused
 from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory
 from quorate.executor.handlers.source import PATH
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until
 
 TEXT = "from quorate.executor import handler\n@handler\ndef {name}(): return {value}\n"
 
@@ -70,9 +71,7 @@ class PluginSetup:
             outcome = self.harness.run(name)
             return outcome.status is Status.DONE and self.harness.value(name) == value
 
-        await_that(
-            is_so, f"{name} does not answer {value!r}: {self.plugins.refused}, {self.harness.executor.sources()}"
-        )
+        until(is_so, f"{name} does not answer {value!r}: {self.plugins.refused}, {self.harness.executor.sources()}")
 
 
 @pytest.fixture
@@ -115,7 +114,7 @@ def test_packages_zips_and_wheels_are_loaded_and_follow_their_files(plugin_setup
     shutil.rmtree(plugin_setup.folder / "folder")
     plugin_setup.await_value("alone", 10)
     plugin_setup.await_value("later", 5)
-    await_that(lambda: plugin_setup.harness.run("from_folder").status is Status.UNKNOWN_HANDLER, "it is still there")
+    until(lambda: plugin_setup.harness.run("from_folder").status is Status.UNKNOWN_HANDLER, "it is still there")
 
 
 def test_each_plugin_gets_its_own_dependencies_offline(
@@ -211,7 +210,7 @@ def test_a_plugin_cannot_be_swapped_between_verification_and_loading(tmp_path: P
         for _ in range(500):
             load()
         # The other thread may have been suspended all along, with the unsigned file in place.
-        await_that(load, "the signed plugin was never loaded")
+        until(load, "the signed plugin was never loaded")
     finally:
         stopping.set()
         replacing.join()

@@ -7,13 +7,8 @@ import pytest
 
 from quorate.executor import Bottleneck, Executor, Status
 from quorate.executor.running.system.gauges import cores
-from tests.integration.standalone_executor.executor_harness import (
-    ExecutorHarness,
-    await_file,
-    await_that,
-    is_alive,
-    kill,
-)
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness, is_alive, kill
+from tests.waiting import until, until_exists
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
@@ -42,7 +37,7 @@ def harness():
 def started(harness, handler, path):
     """Start a task, and return its sequence number and the process ID of its program's child."""
     seq = harness.offer(handler, str(path))
-    await_file(path)
+    until_exists(path)
     return seq, int(path.read_text())
 
 
@@ -51,13 +46,13 @@ def test_a_cancellation_kills_the_programs_of_its_task(harness, tmp_path, handle
     seq, pid = started(harness, handler, tmp_path / "pid")
     harness.executor.cancel(seq)
     assert harness.outcome(seq).status is Status.CANCELLED
-    await_that(lambda: not is_alive(pid), "the program was left running")
+    until(lambda: not is_alive(pid), "the program was left running")
 
 
 def test_a_timeout_kills_the_programs_even_if_the_handler_raises_another_error(harness, tmp_path):
     seq, pid = started(harness, "translating", tmp_path / "pid")
     assert harness.outcome(seq).status is Status.FAILED
-    await_that(lambda: not is_alive(pid), "the program was left running")
+    until(lambda: not is_alive(pid), "the program was left running")
 
 
 def test_the_programs_of_other_tasks_start_hooks_and_new_sessions_survive(harness, tmp_path):
@@ -66,7 +61,7 @@ def test_the_programs_of_other_tasks_start_hooks_and_new_sessions_survive(harnes
     try:
         assert all(map(harness.executor.cancel, (first, second)))
         assert {harness.outcome(seq).status for seq in (first, second)} == {Status.CANCELLED}
-        await_that(lambda: not is_alive(victim), "the program was left running")
+        until(lambda: not is_alive(victim), "the program was left running")
         assert harness.value("is_server_running")
         assert is_alive(neighbor)
         assert is_alive(detached)
@@ -79,7 +74,7 @@ def test_the_cpu_time_of_a_program_counts_for_its_task(harness):
 
 
 def adaptive_limit(harness, handler):
-    await_that(lambda: handler in harness.executor.statistics().adaptive_limits, "the handler was not limited")
+    until(lambda: handler in harness.executor.statistics().adaptive_limits, "the handler was not limited")
     return harness.executor.statistics().adaptive_limits[handler]
 
 
@@ -89,9 +84,9 @@ def test_a_handler_is_limited_to_the_programs_that_fit_into_the_memory():
     try:
         harness.offer_many("hungry", [(300,)] * 6)
         # While the programs are still filling their memory, the cores can be the lower limit.
-        await_that(lambda: adaptive_limit(harness, "hungry").bottleneck is Bottleneck.MEMORY, "memory is no limit")
-        await_that(lambda: adaptive_limit(harness, "hungry").tasks <= 3, "the limit is too high")
-        await_that(
+        until(lambda: adaptive_limit(harness, "hungry").bottleneck is Bottleneck.MEMORY, "memory is no limit")
+        until(lambda: adaptive_limit(harness, "hungry").tasks <= 3, "the limit is too high")
+        until(
             lambda: "declare `concurrency`" in harness.executor.statistics().adjustments.get("hungry", ""),
             "the limit is not reported",
         )
@@ -109,12 +104,12 @@ def test_workers_that_crash_just_after_they_are_ready_are_reported(tmp_path, mon
     monkeypatch.syspath_prepend(tmp_path)
     with Executor(["doomed"], workers=1) as executor:
         executor.start()
-        await_that(lambda: "keep ending before their first task" in executor.sources()[0].why, "nothing was reported")
+        until(lambda: "keep ending before their first task" in executor.sources()[0].why, "nothing was reported")
 
 
 def test_tasks_that_only_wait_fill_the_thread_pool_before_any_has_finished(harness):
     harness.offer_many("waiting", [()] * 300)
-    await_that(lambda: len(harness.executor.longest(300)) >= 250, "too few tasks are running")
+    until(lambda: len(harness.executor.longest(300)) >= 250, "too few tasks are running")
 
 
 @pytest.mark.parametrize(("workers", "given", "expected"), [(1, "", cores()), (cores(), "", 1), (1, "7", 7)])

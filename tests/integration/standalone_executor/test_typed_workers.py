@@ -7,8 +7,9 @@ import pytest
 from quorate import Executor, TaskFailed
 from quorate.executor import Status
 from quorate.executor.rpc import RemoteWorker
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 from tests.integration.standalone_executor.typed_handlers import Bill, Order, Patch, typed_bill, typed_json, typed_ship
+from tests.waiting import until
 
 HANDLERS = "tests.integration.standalone_executor.typed_handlers"
 
@@ -33,7 +34,7 @@ def test_a_remote_worker_converts_the_arguments_of_its_tasks() -> None:
     harness = ExecutorHarness(())
     try:
         with RemoteWorker(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", [HANDLERS], slots=1):
-            await_that(lambda: "typed_ship" in harness.executor.handlers, "the worker did not connect", 60)
+            until(lambda: "typed_ship" in harness.executor.handlers, "the worker did not connect", 60)
             assert harness.value("typed_ship", Order(7)) == repr(Order(7))
             assert harness.value("typed_ship", {"number": 7}) == "{'number': 7}"
             assert harness.value("typed_patch", Patch(cents=3)) == {"cents": 300}

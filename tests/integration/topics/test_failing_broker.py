@@ -20,6 +20,7 @@ from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
 from quorate.cluster.values.log.log_events import LogEvent, Progress, Scanned
 from quorate.cluster.values.log.ownership import Grant
 from tests.mock_kafka import FETCH, OFFSET_COMMIT, PRODUCE, MockKafka
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(60), pytest.mark.slow]
 
@@ -100,10 +101,7 @@ def test_a_refused_commit_is_repeated_until_kafka_has_it(
         scanner.save(Progress(event.partition, 10))
         # Then a later one succeeds, and the scanner is healthy again
         lag = ended.enter_context(closing(LagReader(broker.address, "q.tasks", ["q.tasks"])))
-        deadline = time.monotonic() + WITHIN_S
-        while lag.read()["q.tasks"] or scanner.trouble:
-            assert time.monotonic() < deadline, "the offset was never committed"
-            time.sleep(0.1)
+        until(lambda: not (lag.read()["q.tasks"] or scanner.trouble), "the offset was never committed", WITHIN_S)
     assert ("nothing_is_read" in caplog.text) == is_logged
     assert failures.empty()
 

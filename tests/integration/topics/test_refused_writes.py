@@ -18,9 +18,9 @@ from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.topics import delay_topic, history_topic, results_topic
+from tests import commands
 from tests.clusters import Clusters
 from tests.integration.topics.test_topics import settings_of
-from tests.integration.topics.test_topics_owner import quorate
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -79,7 +79,7 @@ def test_a_refused_result_is_reported_holds_up_no_other_and_is_stored_once_the_l
 
     until(lambda: client.nodes()[0].problems, "the refusal is reported")
     for command in ("status", "doctor"):
-        shown = quorate(command, "--api", node["api"])
+        shown = commands.run(command, "--api", node["api"])
         assert shown.returncode == 1
         assert f"Kafka: cannot write to {topic}: Broker: Message size too large" in shown.stdout
     with urllib.request.urlopen(f"{node['web']}/metrics", timeout=WITHIN_S) as answer:
@@ -124,7 +124,7 @@ def test_status_names_kafka_while_the_broker_is_frozen(tmp_path: Path, clusters:
         psutil.Process(broker.pid).suspend()
         try:
             until(lambda: "connect" in failing(), "the outage is reported", WITHIN_S)
-            shown = quorate("status", "--api", node["api"])
+            shown = commands.run("status", "--api", node["api"])
         finally:
             psutil.Process(broker.pid).resume()
         assert shown.returncode == 1

@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -47,6 +44,7 @@ from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import DeadFilter
 from quorate.consensus import make_node_certificate
+from tests import commands
 from tests.deleted_records import delete_below
 from tests.integration.topics import kafka_tokens
 from tests.secured_kafka import (
@@ -188,10 +186,7 @@ def test_an_authentication_failure_at_runtime_is_logged_once(
     secured: SecuredKafka, caplog: pytest.LogCaptureFixture
 ) -> None:
     producer = TaskProducer(access(secured.scram(password="changed")), acks="all", name="test")
-    deadline = time.monotonic() + WITHIN_S
-    while not caplog.records:
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    until(lambda: caplog.records, within_s=WITHIN_S)
     assert producer.produce_many([("any", b"k", b"v")], timeout_s=1.5) != [None]
     producer.stop(0.1)
     [line] = [each.getMessage() for each in caplog.records]
@@ -239,19 +234,6 @@ def test_a_missing_acl_is_reported_with_advice(secured: SecuredKafka) -> None:
     lag.close()
 
 
-def quorate(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    environment = {name: value for name, value in os.environ.items() if not name.startswith("QUORATE_KAFKA")}
-    return subprocess.run(
-        [sys.executable, "-m", "quorate.cluster.cli.main", *words],
-        cwd=folder,
-        env={**environment, "PYTHONPATH": str(folder)},
-        capture_output=True,
-        text=True,
-        timeout=90,
-        check=False,
-    )
-
-
 def test_a_node_works_on_a_secured_broker_and_shows_no_secret(secured: SecuredKafka, tmp_path: Path) -> None:
     # Given
     (tmp_path / "shop.py").write_text(HANDLERS)
@@ -259,7 +241,7 @@ def test_a_node_works_on_a_secured_broker_and_shows_no_secret(secured: SecuredKa
     properties = without(secured.scram(), "sasl.password") | {"sasl.password.file": str(tmp_path / "password")}
     write_properties(tmp_path / "client.properties", properties)
     up = ("up", "--dir", "here", "--nodes", "1", "--handlers", "shop", "--kafka-config", "client.properties", "--json")
-    started = quorate(tmp_path, *up)
+    started = commands.run(*up, cwd=tmp_path)
     try:
         assert started.returncode == 0, started.stderr
         described: dict[str, Any] = json.loads(started.stdout)
@@ -271,7 +253,7 @@ def test_a_node_works_on_a_secured_broker_and_shows_no_secret(secured: SecuredKa
             with pytest.raises(TaskDead, match="no"):
                 dead.result(WITHIN_S)
             assert [one.key for page in client.dead(DeadFilter()) for one in page.tasks] == [dead.key]
-        listed = quorate(tmp_path, "dead", "list", "--dir", "here")
+        listed = commands.run("dead", "list", "--dir", "here", cwd=tmp_path)
         assert "boom" in listed.stdout, listed.stderr
         # Then
         process = psutil.Process(described["nodes"][0]["pid"])
@@ -280,16 +262,16 @@ def test_a_node_works_on_a_secured_broker_and_shows_no_secret(secured: SecuredKa
         assert "client.properties" in shown[0]
         assert [text for text in shown if PASSWORD in text or json.dumps(PASSWORD) in text] == []
     finally:
-        quorate(tmp_path, "down", "--dir", "here")
+        commands.run("down", "--dir", "here", cwd=tmp_path)
 
 
 def test_a_node_with_a_wrong_password_ends_with_one_sentence(secured: SecuredKafka, tmp_path: Path) -> None:
     write_properties(tmp_path / "client.properties", secured.scram(password=KEY_PASSWORD))
     [address] = free_addresses(1)
-    ended = quorate(
-        tmp_path,
+    ended = commands.run(
         *("node", "--listen", address, "--data-dir", "data", "--kafka-config", "client.properties"),
         *("--handlers", "quorate.cluster.local.demo_handlers"),
+        cwd=tmp_path,
     )
     assert ended.returncode == 2, ended.stderr
     assert f"refused to authenticate the user '{USER}'" in ended.stderr.splitlines()[-1]

@@ -12,9 +12,7 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
 from confluent_kafka.cimpl import NewTopic
-from typer.testing import CliRunner
 
-from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
@@ -27,6 +25,7 @@ from quorate.cluster.local.kafka_jars import find_java, kafka_jars
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, dead_topic, owner_topic, tasks_topic
+from tests import commands
 from tests.clusters import Clusters
 from tests.waiting import until
 
@@ -72,12 +71,6 @@ def test_keep_for_reports_a_topic_that_never_appears(kafka: str, topic_prefix: s
     assert f"retention of {topic_prefix} was not set" in set_retention(kafka, topic_prefix, 3600.0, 60.0, timeout_s=0.5)
 
 
-def run_topics(kafka: str, prefix: str, how: str) -> str:
-    ended = CliRunner().invoke(app, ["topics", "--kafka", kafka, "--prefix", prefix, how])
-    assert ended.exit_code == 0, ended.output
-    return ended.stdout
-
-
 def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_prefix: str) -> None:
     # Given only the task topic, created with other settings
     lane = tasks_topic(topic_prefix)
@@ -86,7 +79,7 @@ def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_pre
     admin.create_topics([NewTopic(lane, 2, 1, config=sized)])[lane].result(20)
     until(lambda: lane in admin.list_topics(timeout=10).topics, "the broker lists the topic")
     # When
-    printed = run_topics(kafka, topic_prefix, "--commands").splitlines()
+    printed = commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--commands").splitlines()
     # Then
     create = [line for line in printed if line.startswith("kafka-topics.sh") and " --create --if-not-exists " in line]
     optional = [line for line in printed if line.endswith(f" --add-config segment.bytes={SEGMENT_BYTES}")]
@@ -108,9 +101,14 @@ def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_pre
     add_partitions(kafka, [lane], nodes=3)
     # Then
     deadline = time.monotonic() + 20
-    while (left := run_topics(kafka, topic_prefix, "--commands")) != "":  # the broker reports the change a moment later
+    while (
+        left := commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--commands")
+    ) != "":  # the broker reports the change a moment later
         assert time.monotonic() < deadline, left
-    shown = {one["topic"]: one for one in json.loads(run_topics(kafka, topic_prefix, "--json"))}
+    shown = {
+        one["topic"]: one
+        for one in json.loads(commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--json"))
+    }
     assert shown[lane] == {
         "topic": lane,
         "is_missing": False,
@@ -128,7 +126,7 @@ def test_metadata_requests_do_not_auto_create_topics(topic_prefix: str, tmp_path
     kafka = broker.start()
     try:
         # When the topics are inspected, and nodes start
-        run_topics(kafka, topic_prefix, "--json")
+        commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--json")
         assert [
             name for name in AdminClient({"bootstrap.servers": kafka}).list_topics(timeout=10).topics if "." in name
         ] == []
@@ -137,7 +135,7 @@ def test_metadata_requests_do_not_auto_create_topics(topic_prefix: str, tmp_path
         with Client(node["api"], timeout_s=30) as client:
             client.submit("count_syntax", str(tmp_path), str(tmp_path / "counts"))
         # Then every topic has the settings that nodes require
-        assert run_topics(kafka, topic_prefix, "--commands") == ""
+        assert commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--commands") == ""
     finally:
         broker.stop()
 
@@ -149,15 +147,15 @@ def test_the_task_topic_gets_two_partitions_per_voter_and_legacy_topics_count_on
     ensure_topics(kafka, [topic, legacy], nodes=3)
 
     def partitions() -> dict[str, int]:
-        shown = json.loads(run_topics(kafka, topic_prefix, "--json"))
+        shown = json.loads(commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--json"))
         return {one["topic"]: one["partitions"] for one in shown if not one["is_missing"]}
 
     until(lambda: partitions() == {topic: 6, legacy: 6}, "the broker has both topics")
     for _ in range(2):
         add_partitions(kafka, [topic], nodes=7)
     until(lambda: partitions() == {topic: 24, legacy: 6}, "the task topic has grown")
-    commands = run_topics(kafka, topic_prefix, "--commands")
-    assert [name for name in legacy_topics(topic_prefix) if name in commands] == []
+    printed = commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--commands")
+    assert [name for name in legacy_topics(topic_prefix) if name in printed] == []
 
 
 def test_deleting_committed_records_does_not_change_the_lag(kafka: str, topic_prefix: str) -> None:

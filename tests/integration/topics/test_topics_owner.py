@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import re
 import shutil
-import subprocess
-import sys
-import time
 from contextlib import closing
 from pathlib import Path
 
@@ -28,9 +25,10 @@ from quorate.cluster.values.log.legacy_topics import legacy_topics
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.views import DeadFilter
+from tests import commands
 from tests.clusters import Cluster, Clusters
 from tests.deleted_records import delete_below
-from tests.waiting import restart_timeout, until
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
@@ -40,12 +38,6 @@ WITHIN_S = 60.0
 
 def until_there(file: Path, word: str) -> None:
     until(lambda: file.exists() and word in file.read_text(), f"{file.name} has {word}")
-
-
-def quorate(*words: object) -> subprocess.CompletedProcess[str]:
-    restart_timeout()  # each command has a timeout of its own
-    command = [str(word) for word in (Path(sys.executable).with_name("quorate"), *words)]
-    return subprocess.run(command, capture_output=True, text=True, timeout=120, check=False)
 
 
 def ends_of(kafka: str, topic: str) -> dict[int, tuple[int, int]]:
@@ -131,7 +123,7 @@ def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_nam
 
     def check(one: dict[str, str]) -> str:
         words = ("--listen", one["peer"], "--data-dir", one["data_dir"], "--handlers", ",".join(HANDLERS))
-        return quorate("node", "--check", *words, "--kafka", kafka, "--prefix", topic_prefix).stdout
+        return commands.run("node", "--check", *words, "--kafka", kafka, "--prefix", topic_prefix).stdout
 
     before = traces()
     assert f"nodes {node['peer']}" in refusal_of(second())
@@ -140,7 +132,7 @@ def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_nam
     assert traces() == before
     assert not (effects / str(waiting)).exists()
     # With the token it takes over
-    taken = quorate("up", "--dir", tmp_path / "second", "--take-over-topics", token)
+    taken = commands.run("up", "--dir", tmp_path / "second", "--take-over-topics", token)
     assert taken.returncode == 0, taken.stderr
     until((effects / str(waiting)).exists, "the queued task has not run")
 
@@ -200,9 +192,9 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
     lost.down()
     shutil.rmtree(node["data_dir"])
     # When
-    started = quorate("up", "--dir", lost.directory)
+    started = commands.run("up", "--dir", lost.directory)
     assert started.returncode == 0, started.stderr
-    status = quorate("status", "--dir", lost.directory)
+    status = commands.run("status", "--dir", lost.directory)
     assert status.returncode == 0
     for said in (started.stderr, status.stdout):
         assert "the ledger was lost" in said
@@ -211,10 +203,11 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         fresh = client.submit("works", str(effects))
         # Then
         assert fresh.result(WITHIN_S) == fresh.key > debounced > max(waiting)
-        deadline = time.monotonic() + WITHIN_S
-        while not {int(file.name) for file in effects.iterdir()} >= {*done, *waiting}:
-            assert time.monotonic() < deadline, "not all that waited has run"
-            time.sleep(0.05)
+        until(
+            lambda: {int(file.name) for file in effects.iterdir()} >= {*done, *waiting},
+            "not all that waited has run",
+            WITHIN_S,
+        )
         client.wait([begun, debounced], WITHIN_S)
         assert [file.name for file in edits.iterdir()] == [str(debounced)]
         words = (effects / str(begun)).read_text().split()

@@ -11,10 +11,8 @@ from pathlib import Path
 import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, expect
-from typer.testing import CliRunner
 
 from quorate import DeadFilter
-from quorate.cluster.cli.main import app
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.task_ids import uuid_of
 from tests.clusters import Clusters
@@ -435,23 +433,18 @@ def test_an_operator_can_troubleshoot_in_the_web_ui_and_the_cli(page: Page, shop
         "the new node has started the task that it claimed",
     )
 
-    def quorate(*words: str) -> str:
-        ended = CliRunner().invoke(app, [*words, "--api", ",".join(shop.apis)])
-        assert ended.exit_code == 0, ended.output
-        return ended.stdout
-
     # Do the same on the command line
-    assert "scan" in quorate("labels")
-    assert f"{held.key}" in quorate("lanes")
-    assert "the task has been running on" in quorate("explain", str(held.key))
-    quorate("dead", "retry", str(dead[1]), "--yes")
+    assert "scan" in shop.cluster.output_of("labels")
+    assert f"{held.key}" in shop.cluster.output_of("lanes")
+    assert "the task has been running on" in shop.cluster.output_of("explain", str(held.key))
+    shop.cluster.output_of("dead", "retry", str(dead[1]), "--yes")
     (again,) = shop.doubt([41])
-    quorate("doubt", "resolve", str(again), "--executed")
+    shop.cluster.output_of("doubt", "resolve", str(again), "--executed")
     until(lambda: shop.client.status(again).state is TaskState.DONE, "it counts as done")
     shop.cluster.start_node(owner)
     gate.touch()
     held.wait(60)
-    until(lambda: len(json.loads(quorate("nodes", "--json"))) == 3, "all nodes answer")
+    until(lambda: len(json.loads(shop.cluster.output_of("nodes", "--json"))) == 3, "all nodes answer")
 
 
 def test_the_page_reconnects_after_its_node_restarts(page: Page, shop: Shop) -> None:

@@ -7,7 +7,8 @@ import pytest
 
 from quorate.executor import Status
 from quorate.executor.engine import owner_thread
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness, await_file, await_that
+from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.waiting import until, until_exists
 
 MODULE = """
 import os, threading
@@ -33,11 +34,11 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
     owner, call = harness.executor._owner, harness.executor._intake.call
     try:
         seq = harness.offer("wait_for", str(tmp_path / "go"), str(tmp_path / "started"))
-        await_file(tmp_path / "started")
+        until_exists(tmp_path / "started")
         (runner,) = call(lambda: [one for one in owner.supervisor.runners.values() if one.running()])
         began_s = time.monotonic()
         call(lambda: runner.drain(began_s - 7200))
-        await_that(lambda: runner.last_busy_at_s > began_s, "a tick has seen the task")
+        until(lambda: runner.last_busy_at_s > began_s, "a tick has seen the task")
 
         (tmp_path / "go").touch()
         assert harness.outcome(seq).status is Status.DONE
@@ -46,7 +47,7 @@ def test_stop_hooks_get_time_after_a_long_drain(tmp_path: Path, monkeypatch: pyt
 
         monkeypatch.setattr(owner_thread, "HOOKS_S", 0.0)
         monkeypatch.setattr(owner_thread, "BACKGROUND_S", 0.0)
-        await_that(lambda: runner.killed is not None, "the worker is killed when the time for its hooks is over")
+        until(lambda: runner.killed is not None, "the worker is killed when the time for its hooks is over")
     finally:
         monkeypatch.setattr(owner_thread, "HOOKS_S", 0.0)
         for each in call(lambda: list(owner.supervisor.runners.values())):
