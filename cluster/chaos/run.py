@@ -44,6 +44,7 @@ from quorate.cluster.chaos.load.remote_workers import RemoteWorkers
 from quorate.cluster.chaos.load.submitter import Submitter
 from quorate.cluster.chaos.load.workload import (
     BACKLOG_TASKS,
+    BACKLOG_TASKS_PER_S,
     BANK_VARIABLE,
     HANDLERS,
     SPECIAL_VARIABLE,
@@ -167,7 +168,8 @@ def _run_cluster(run_config: RunConfig, folder: Path, bank: str, progress: Progr
         submitter = Submitter(sandbox.addresses, make_task, folder / "submits.jsonl")
         started_s = time.time()
         # These tasks wait behind a rate limit until the faults are over. The regular submits use positive numbers.
-        submitter.submit_backlog({-number: backlog_task(-number, effects) for number in range(1, BACKLOG_TASKS + 1)})
+        backlog = min(BACKLOG_TASKS, 1 + int(BACKLOG_TASKS_PER_S * run_config.length_s))
+        submitter.submit_backlog({-number: backlog_task(-number, effects) for number in range(1, backlog + 1)})
         submitter.start()
         cleanup.callback(submitter.stop, 0.0)
         dead_retries = DeadRetries(sandbox.addresses)

@@ -76,6 +76,7 @@ REMOTE_S, RETRIED_S = (0.1, 4.0), (0.1, 6.0)  # the ranges of the durations of t
 
 # BACKLOGGED tasks wait behind a rate limit until the faults are over.
 BACKLOG_TASKS = 3000  # how many are submitted before the first fault
+BACKLOG_TASKS_PER_S = 50  # a run of less than a minute gets only this many for each second of its length
 BACKLOG_PER_MINUTE = 100  # their rate limit
 
 # `LARGE_SHARE` of the SPECIAL tasks are padded with `LARGE_BYTES`, which tests two things. Such a task is too large to

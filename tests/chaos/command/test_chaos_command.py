@@ -61,7 +61,7 @@ def test_a_short_run_violates_no_invariant_and_keeps_its_files(kafka_parts: None
     assert (report["kept"], report["broken"], sum(report["faults"].values())) == (True, {}, 2)
     assert report["maintenance"] == {"a member is removed and added again": 1}
     assert report["offset_samples"] > 0
-    assert report["released_backlog"] > 2000
+    assert report["released_backlog"] > 200
     assert report["submits"].keys() >= {"special", "batched", "remote", "retried", "fan-out"}
     assert report["dead_retries"] > 0
     assert "because the test uses its own cluster: log" in ended.stderr

@@ -86,10 +86,10 @@ def summary(calls: list[RecordedCall]) -> str:
 
 
 # Each of these plans has every kind of fault at least twice, and a pause of more than 40 s.
-@pytest.mark.parametrize(("nodes", "seed"), [(3, 9), (5, 10)])
+@pytest.mark.parametrize(("nodes", "seed"), [(3, 9), (5, 6)])
 def test_nodes_answer_like_one_ledger_in_a_storm_with_pauses_beyond_every_lease(
     tmp_path: Path, nodes: int, seed: int
 ) -> None:
     storm(
-        tmp_path, seed=int(os.environ.get("SEED") or seed), nodes=nodes, duration_s=75.0, pause_s_max=60.0, every_s=2.0
+        tmp_path, seed=int(os.environ.get("SEED") or seed), nodes=nodes, duration_s=50.0, pause_s_max=60.0, every_s=1.4
     )

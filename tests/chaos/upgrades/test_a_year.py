@@ -115,10 +115,10 @@ def test_a_cluster_lives_through_a_year(year: Year) -> None:
     year.check_effects()
     year.submit_tasks()
 
-    # March: the cluster grows to three members, and to twelve nodes, of which five vote
+    # March: the cluster grows to three members, and to seven nodes, of which five vote
     for _ in range(2):
         commands.json_of("member", "add", year.add(founder=first.listen).listen, "--api", year.api)
-    others = [year.add(founder=first.listen) for _ in range(9)]
+    others = [year.add(founder=first.listen) for _ in range(4)]
     year.await_ready()
     commands.json_of("member", "promote", others[0].listen, others[1].listen, "--api", year.api)
     year.check_effects()

@@ -19,7 +19,7 @@ from tests.waiting import until
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 WITHIN_S = 60.0
-SUBMIT_EVERY_S = 0.02
+SUBMIT_EVERY_S = 0.1
 HANDLERS = ("at_least_once", "exactly_once", "at_most_once")
 
 

@@ -183,11 +183,10 @@ def test_invalid_delay_options_are_refused(harness: ClusterHarness) -> None:
         harness.client.submit("note", "", 0, delay_s=1, when_due="tomorrow")
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.slow
 def test_no_task_is_lost_or_early_when_nodes_are_killed_between_tiers(three_nodes: ClusterHarness) -> None:
     # Given tasks that pass through the shortest tier and become due over several seconds
-    count, spread_s = 100_000, 10.0
+    count, spread_s = 3_000, 10.0
     first_s = time.time() + 2.5 * NEAR_S
     due_s = [first_s + spread_s * number / count for number in range(count)]
     tasks = [

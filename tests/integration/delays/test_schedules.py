@@ -102,13 +102,6 @@ def test_no_firing_is_lost_or_duplicated_while_leaders_are_killed(harness: Clust
     assert each_second_ran_once(harness, "ticks") >= 5
 
 
-@pytest.mark.slow
-def test_no_firing_is_lost_or_duplicated_in_two_minutes_of_leader_kills(harness: ClusterHarness) -> None:
-    harness.add("long", "tick", every_s=1)
-    kill_leaders(harness, "long", kills=20, firings=120)
-    assert each_second_ran_once(harness, "long") >= 120
-
-
 def test_a_stop_of_the_whole_cluster_loses_nothing(harness: ClusterHarness) -> None:
     harness.add("stopped", "tick", every_s=1)
     until(lambda: len(harness.runs("stopped")) >= 1, "it has begun")

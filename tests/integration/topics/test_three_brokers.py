@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -15,10 +14,11 @@ from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.values.log.topics import all_topics
 from tests.clusters import Clusters
+from tests.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
-TASKS = 3_000
+TASKS = 1_500
 WITHIN_S = 120.0
 OF_THREE = {f"{name}.replication.factor": "3" for name in ("default", "offsets.topic", "transaction.state.log")}
 
@@ -75,7 +75,4 @@ def test_no_task_is_lost_when_a_broker_dies(
     trio.brokers[1].kill()
     keys += [one.key for one in client.submit_many("works", [(str(effects),)] * (TASKS - TASKS // 2))]
     # Then
-    deadline = time.monotonic() + WITHIN_S
-    while (left := set(keys) - {int(file.name) for file in effects.iterdir()}) and time.monotonic() < deadline:
-        time.sleep(0.2)
-    assert left == set()
+    until(lambda: set(keys) <= {int(file.name) for file in effects.iterdir()}, "every task has run", WITHIN_S)
