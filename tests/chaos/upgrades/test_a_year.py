@@ -17,7 +17,7 @@ import pytest
 from quorate import Client
 from quorate.cluster.local.free_ports import free_addresses
 from tests import commands
-from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
+from tests.chaos.upgrades.versioned_node import VersionedNode, shared_release
 from tests.waiting import until_finished
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1200)]
@@ -31,7 +31,7 @@ WITHIN_S = 120.0
 class Year:
     def __init__(self, folder: Path, kafka: str, prefix: str) -> None:
         self._folder, self.kafka = folder, ["--kafka", kafka, "--prefix", prefix]
-        self._released = unpack_release("0.1", folder / "released")
+        self._released = shared_release("0.1")
         self.tls, self._effects = folder / "tls", folder / "effects"
         self._effects.mkdir()
         commands.json_of("certs", "ca", "--dir", self.tls)

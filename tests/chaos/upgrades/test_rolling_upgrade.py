@@ -13,7 +13,7 @@ from quorate import Client, Refused, Unavailable
 from quorate.cluster.kafka.queries.record_keys import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
-from tests.chaos.upgrades.versioned_node import VersionedNode, unpack_release
+from tests.chaos.upgrades.versioned_node import VersionedNode, shared_release
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -25,7 +25,7 @@ HANDLERS = ("at_least_once", "exactly_once", "at_most_once")
 
 @pytest.fixture
 def members(release: str, kafka: str, topic_prefix: str, tmp_path: Path) -> Iterator[list[VersionedNode]]:
-    released = unpack_release(release, tmp_path / "released")
+    released = shared_release(release)
     addresses = free_addresses(6)
     options = ["--peers", ",".join(addresses[:3]), "--kafka", kafka, "--prefix", topic_prefix]
     created = [

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import psutil
 
+from quorate.cluster.local.file_lock import exclusive_lock
 from tests.commands import Command
 from tests.waiting import until
 
@@ -33,8 +34,18 @@ def unpack_release(release: str, folder: Path) -> Path:
     return folder
 
 
+def shared_release(release: str) -> Path:
+    """Return the source of a release, which all tests share so that it is unpacked and compiled only once."""
+    folder = ROOT / "build" / "released" / release
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    with exclusive_lock(folder.with_name("lock"), STOP_S):
+        if not folder.exists():
+            unpack_release(release, folder.with_name(f"{release}-partial")).rename(folder)
+    return folder
+
+
 class VersionedNode:
-    """One node. `released` comes from `unpack_release`, and `options` are added to its `quorate node` command.
+    """One node. `released` comes from `shared_release`, and `options` are added to its `quorate node` command.
 
     It loads the handlers of `released/programs/rolling.py`, unless `options` names a module in the folder `handlers`.
     """

@@ -13,7 +13,7 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.consensus import KeyService
-from tests.chaos.upgrades.versioned_node import unpack_release
+from tests.chaos.upgrades.versioned_node import shared_release
 from tests.integration.key_service.test_membership import WITHIN_S
 from tests.waiting import until
 
@@ -37,7 +37,7 @@ class Group:
     """Three founders and a fourth address. Each can run either version on the same data directory."""
 
     def __init__(self, folder: Path, release: str) -> None:
-        self.folder, self.released = folder, unpack_release(release, folder / "released")
+        self.folder, self.released = folder, shared_release(release)
         *founders, self.stray = free_addresses(4)
         self.founders = sorted(founders)
         self.new: dict[str, KeyService] = {}
