@@ -15,16 +15,17 @@ SEEDS ?= 100
 WORLD ?= simulation
 JOBS ?= $(shell nproc)
 MINUTES ?= 2
-# Each file needs a core. With less, its nodes lose their leases and repeat their work.
+# The integration tests that run side by side: files that need a core each, and files that mostly wait.
 CONCURRENT_FILES ?= 2
-# SLOW=1 adds the tests marked `slow`, and DURATIONS=1 updates tests/durations.json.
+WAITING_FILES ?= 1
+# SLOW=1 adds the tests marked `slow`, and COSTS=1 updates tests/costs.json.
 UNLESS_SLOW = $(if $(SLOW),, and not slow)
-REPORT_DURATIONS = --durations=30 $(if $(DURATIONS),--record-durations)
+REPORT_COSTS = --durations=30 $(if $(COSTS),--record-costs)
 
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference manifest pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations integration explore venv venv-newest unit-newest format bench lock clean
+.PHONY: docs reference manifest pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations background-simulations integration explore venv venv-newest unit-newest format bench lock clean
 
 # Installs the locked packages that the command $(1) prints, and Quorate. Python compiles only the modules that get used.
 define install
@@ -51,12 +52,14 @@ venv-newest:
 demo: $(VENV)/.installed-for-demo
 	@$(BIN)/quorate demo
 
-# The stages run one after another, because a simulation would take the CPU from the elections of real clusters.
+# The simulations run in the CPU time that the integration tests leave idle, so they do not delay real nodes.
 test: $(VENV)/.installed
 	@$(MAKE) --no-print-directory -j 3 prepare lint docs
 	@$(MAKE) --no-print-directory unit
-	@$(MAKE) --no-print-directory simulations
-	@$(MAKE) --no-print-directory integration
+	@$(MAKE) --no-print-directory -j 2 background-simulations integration
+
+background-simulations:
+	@output=$$($(MAKE) --no-print-directory simulations BACKGROUND=--background 2>&1); status=$$?; echo "$$output"; exit $$status
 
 prepare: $(VENV)/.installed
 	@$(BIN)/python -m tests.prepare $(if $(SLOW),--slow)
@@ -82,14 +85,14 @@ unit: $(VENV)/.installed
 # Simulations only compute, so there is one process per core, and the tests are handed out one by one.
 simulations: $(VENV)/.installed
 	@echo "== simulations"
-	@PYTHONHASHSEED=0 $(PYTEST) -n $(JOBS) --dist load --maxschedchunk 1 \
-		--kind simulation -m "simulation$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+	@PYTHONHASHSEED=0 $(PYTEST) -n $(JOBS) --dist load --maxschedchunk 1 $(BACKGROUND) \
+		--kind simulation -m "simulation$(UNLESS_SLOW)" $(REPORT_COSTS) $(TESTS) $(NONE_IS_FINE)
 
 integration: $(VENV)/.installed
 	@echo "== integration and chaos tests"
-	@$(PYTEST) -n $(CONCURRENT_FILES) --dist loadfile --no-loadscope-reorder \
-		--kind integration -m "not alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
-	@$(PYTEST) --kind integration -m "alone$(UNLESS_SLOW)" $(REPORT_DURATIONS) $(TESTS) $(NONE_IS_FINE)
+	@$(PYTEST) -n $$(($(CONCURRENT_FILES) + $(WAITING_FILES))) --busy-workers $(CONCURRENT_FILES) --dist loadfile --no-loadscope-reorder \
+		--kind integration -m "not alone$(UNLESS_SLOW)" $(REPORT_COSTS) $(TESTS) $(NONE_IS_FINE)
+	@$(PYTEST) --kind integration -m "alone$(UNLESS_SLOW)" $(REPORT_COSTS) $(TESTS) $(NONE_IS_FINE)
 
 # Try new seeds of the simulations and new examples of the properties for MINUTES. ARGS='--only journal' selects by name.
 explore: $(VENV)/.installed

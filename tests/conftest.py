@@ -21,12 +21,13 @@ import pytest
 
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
-from tests import cpu_shares, durations, hypothesis_profiles, shared_broker, waiting
+from tests import costs, cpu_shares, hypothesis_profiles, scheduling, shared_broker, waiting
 from tests.clusters import Clusters
 
 pytest_plugins = ["tests.kinds"]
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
+BACKGROUND_TIMEOUT_S = 4000  # a test in the background may get no CPU time until all others have ended
 BROKER_ADDRESS = pytest.StashKey[str]()
 BROKER_FOLDER = pytest.StashKey[Path]()
 CPU_GROUPS = pytest.StashKey[Path]()
@@ -38,7 +39,9 @@ hypothesis_profiles.load_profile("ci" if REQUIRE_ALL else "dev")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--record-durations", action="store_true", help="update tests/durations.json")
+    parser.addoption("--record-costs", action="store_true", help="update tests/costs.json")
+    parser.addoption("--busy-workers", type=int, help="the other workers run only files that mostly wait")
+    parser.addoption("--background", action="store_true", help="the workers use only CPU time that is otherwise idle")
     parser.addoption("--seed", type=int, help="run only the simulations that take `first_seed`, from this seed on")
 
 
@@ -47,7 +50,10 @@ def pytest_configure(config: pytest.Config) -> None:
         config.stash[BROKER_FOLDER] = Path(config.workerinput["broker_folder"])
         config.stash[CPU_GROUPS] = Path(config.workerinput["cpu_groups"])
         os.setsid()
-        cpu_shares.join(Path(f"{config.stash[CPU_GROUPS]}-{config.workerinput['workerid']}"), os.getpid())
+        group = Path(f"{config.stash[CPU_GROUPS]}-{config.workerinput['workerid']}")
+        cpu_shares.join(group, os.getpid())
+        if config.getoption("--background"):
+            cpu_shares.use_idle_time_only(group)
     else:
         folder = config.stash[BROKER_FOLDER] = Path(tempfile.mkdtemp(prefix="quorate-tests-kafka-"))
         stack = ExitStack()
@@ -55,8 +61,16 @@ def pytest_configure(config: pytest.Config) -> None:
         config.stash[CPU_GROUPS] = stack.enter_context(groups)
         config.add_cleanup(stack.close)  # runs last, when the broker has exited
         config.add_cleanup(partial(shared_broker.remove, folder))
-        if config.getoption("--record-durations"):
-            config.pluginmanager.register(durations.Recorder(durations.RECORDED))
+        if config.getoption("--record-costs"):
+            config.pluginmanager.register(costs.Recorder(costs.RECORDED))
+    if config.getoption("--record-costs"):
+        config.pluginmanager.register(costs.Meter())
+
+
+@pytest.hookimpl(optionalhook=True)
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> scheduling.CoreScheduling | None:
+    busy_workers = config.getoption("--busy-workers")
+    return scheduling.CoreScheduling(config, log, costs.load(costs.RECORDED), busy_workers) if busy_workers else None
 
 
 @pytest.hookimpl(optionalhook=True)
@@ -69,7 +83,10 @@ def pytest_configure_node(node: Any) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if config.getoption("--seed") is not None:
         items[:] = [item for item in items if "first_seed" in item.fixturenames]
-    durations.sort_longest_first(items, durations.RECORDED)
+    scheduling.sort_longest_first(items, costs.load(costs.RECORDED))
+    if config.getoption("--background"):
+        for item in items:
+            item.add_marker(pytest.mark.timeout(BACKGROUND_TIMEOUT_S), append=False)
 
 
 @pytest.fixture

@@ -29,6 +29,14 @@ def join(group: Path, pid: int) -> None:
             (subgroup / "cgroup.procs").write_text(str(pid))
 
 
+def use_idle_time_only(group: Path) -> None:
+    """Give this process, which must have its own session, the lowest priority in each way that the kernel offers."""
+    os.nice(19)
+    for path, value in ((Path("/proc/self/autogroup"), 19), (group / "cpu.shares", 2), (group / "cpu.idle", 1)):
+        with contextlib.suppress(OSError):
+            path.write_text(str(value))
+
+
 @contextlib.contextmanager
 def managed_groups(name: str, *, has_workers: bool) -> Iterator[Path]:
     """Yield how the paths of a run's groups must start. Keep their subgroups up to date, and finally remove them."""

@@ -21,7 +21,7 @@ from confluent_kafka.admin import AdminClient
 
 from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
-from tests import cpu_shares
+from tests import costs, cpu_shares
 
 HEAP_MB = 1536
 LOCK_S = START_S + 60.0
@@ -68,5 +68,6 @@ def remove(folder: Path) -> None:
 
 
 if __name__ == "__main__":
+    costs.leave_meter()
     cpu_shares.join(Path(sys.argv[2]), os.getpid())
     DevBroker(Path(sys.argv[1]), heap_mb=HEAP_MB).start(START_S)

@@ -15,7 +15,7 @@ import pytest
 from tests.chaos.upgrades.versioned_node import unpack
 from tests.released.open_cluster import DELAYED_UNTIL
 
-# open_cluster.py fails by itself when its tasks make no progress.
+# open_cluster.py fails by itself when its tasks make no progress. With one core, a cluster takes up to four times as long.
 pytestmark = [pytest.mark.timeout(900), pytest.mark.slow, pytest.mark.alone]
 
 HERE = Path(__file__).parent

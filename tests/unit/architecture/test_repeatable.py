@@ -1,8 +1,7 @@
-"""The tests use the same examples in every run, start the longest files first, and explore new seeds on request."""
+"""The tests use the same examples in every run, and explore new seeds on request."""
 
 from __future__ import annotations
 
-import json
 import os
 import subprocess
 import sys
@@ -33,12 +32,6 @@ import sys
 print(f"seed {int(sys.argv[2]) + 3} (a workload): FAILED: a task was lost")
 sys.exit(1)
 """
-DURATIONS_PLUGIN = """
-from pathlib import Path
-from tests import durations
-def pytest_configure(config): config.pluginmanager.register(durations.Recorder(Path("durations.json")))
-def pytest_collection_modifyitems(items): durations.sort_longest_first(items, Path("durations.json"))
-"""
 
 
 def python(folder: Path, *arguments: str) -> str:
@@ -49,19 +42,6 @@ def python(folder: Path, *arguments: str) -> str:
 def test_the_examples_depend_neither_on_the_run_nor_on_the_imported_modules(tmp_path: Path) -> None:
     (tmp_path / "literals.py").write_text("WORDS = ['apple', 'pear']")
     assert python(tmp_path, "-c", EXAMPLES, "os") == python(tmp_path, "-c", EXAMPLES, "literals")
-
-
-def test_long_files_run_first_and_their_durations_are_updated(tmp_path: Path) -> None:
-    for name in "abcd":
-        (tmp_path / f"test_{name}.py").write_text(f"def test_it(): print('ran', {name!r})")
-    (tmp_path / "conftest.py").write_text(DURATIONS_PLUGIN)
-    recorded = tmp_path / "durations.json"
-    recorded.write_text(json.dumps({"test_b.py": 5, "test_c.py": 500, "test_d.py": 900, "test_deleted.py": 700}))
-    words = python(tmp_path, "-m", "pytest", "-qs").split()
-    assert [word for word in words if word in tuple("abcd")] == ["d", "c", "a", "b"]
-    updated = json.loads(recorded.read_text())
-    assert sorted(updated) == [f"test_{name}.py" for name in "abcd"]
-    assert updated["test_d.py"] < 900
 
 
 def test_exploring_ends_with_the_failures_and_says_how_to_replay_and_pin_them(
