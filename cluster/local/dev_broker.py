@@ -62,7 +62,17 @@ group.consumer.heartbeat.interval.ms=1000
 # A killed broker serves again only after its previous session has expired.
 broker.session.timeout.ms=3000
 broker.heartbeat.interval.ms=500
+log.cleaner.dedupe.buffer.size=8388608
 """
+# These favor a quick start over peak throughput.
+_JVM_OPTIONS: Final = (
+    "-XX:+UseSerialGC",
+    "-XX:TieredStopAtLevel=1",
+    "-XX:+UseTransparentHugePages",
+    "-XX:-UsePerfData",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
+)
 
 
 class DevBroker:
@@ -281,7 +291,7 @@ class DevBroker:
     def _launch(self, java: Path, classpath: str, settings: Path) -> None:
         """Start the JVM, and record its process and ports in `broker.json`."""
         logger = "-Dorg.slf4j.simpleLogger."
-        command = [str(java), f"-Xmx{self._heap_mb}m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]
+        command = [str(java), f"-Xmx{self._heap_mb}m", *_JVM_OPTIONS]
         command += archive_options(java, kafka_jars(self._version))
         command += [f"{logger}defaultLogLevel=warn", f"{logger}log.kafka.server=info", f"{logger}showDateTime=true"]
         command += ["-cp", classpath, "kafka.Kafka", str(settings)]
