@@ -14,6 +14,7 @@ from quorate.cluster.local.cluster_file import is_running, read_state
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.node_command import QUORATE
+from quorate.cluster.values.timings import DEFAULT_TIMINGS
 from tests import commands, shared_broker
 from tests.waiting import WITHIN_S, until
 
@@ -38,6 +39,7 @@ class Cluster(LocalCluster):
         kafka,
         prefix,
         handlers_on="voters",
+        timings=DEFAULT_TIMINGS,
         env=None,
         environment=lambda _: {},
         **options,
@@ -48,6 +50,7 @@ class Cluster(LocalCluster):
         self.env = dict(env or {})
         self.workers_addresses = {}
         self.workers = []
+        self._timings = timings
         self._handlers = handlers
         self._cleanup = ExitStack()
         if handlers_on == "workers":
@@ -107,7 +110,7 @@ class Cluster(LocalCluster):
                 self.kill(node["name"])
 
     def _spawn(self, command, cwd, env, log):
-        return commands.Command(*command[len(QUORATE) :], log=log, cwd=cwd, env=env)
+        return commands.Command(*command[len(QUORATE) :], log=log, cwd=cwd, env=env, timings=self._timings)
 
 
 class Clusters(ExitStack):

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import psutil
 
+from quorate.cluster.values.timings import DEFAULT_TIMINGS
 from tests.waiting import restart_timeout
 
 QUORATE = Path(sys.executable).with_name("quorate")
@@ -34,12 +35,12 @@ def _main(*arguments):
 class Command:
     """A running command in its own session, with the methods of `Popen`. It appends its output to the given files."""
 
-    def __init__(self, *words, log, errors=None, cwd=".", env=None):
+    def __init__(self, *words, log, errors=None, cwd=".", env=None, timings=DEFAULT_TIMINGS):
         self.args = ["quorate", *map(str, words)]
         outputs = Path(log).absolute(), Path(errors or log).absolute()
         for path in outputs:
             path.touch()
-        arguments = self.args, Path(cwd).absolute(), dict(os.environ if env is None else env), outputs
+        arguments = self.args, Path(cwd).absolute(), dict(os.environ if env is None else env), outputs, timings
         self._process = _forks.Process(target=_main, args=arguments, daemon=True)
         self._process.start()
         self.pid = self._process.pid

@@ -32,7 +32,7 @@ dict(Commands())
 gc.freeze()
 
 
-def run_command(argv, cwd, environment, outputs):
+def run_command(argv, cwd, environment, outputs, timings):
     """Set up this process as `python -m` would, and run the command."""
     os.setsid()
     os.chdir(cwd)
@@ -43,4 +43,4 @@ def run_command(argv, cwd, environment, outputs):
         with open(path, mode) as file:
             os.dup2(file.fileno(), descriptor)
     sys.argv, sys.path[:] = argv, [str(cwd), *_python_path(), *INSTALLED_PATH]
-    main.run()
+    main.run(timings)

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from quorate.cluster.cli.commands import CommandGroup
+from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 
 # At the default threshold of 700 objects, garbage collection takes a tenth of the time of the imports, and an eighth of
 # the cost of a task on a node. Neither leaves cycles to collect.
@@ -46,11 +47,11 @@ def main(
     pass
 
 
-def run() -> None:
-    """Run the command line as this process's main program."""
+def run(timings: Timings = DEFAULT_TIMINGS) -> None:
+    """Run the command line as this process's main program. `quorate node` uses `timings`."""
     gc.set_threshold(*GC_THRESHOLD)
     try:
-        app()
+        app(obj=timings)
     finally:
         gc.freeze()  # or the interpreter scans and frees every imported module before it exits
 

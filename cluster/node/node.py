@@ -27,6 +27,7 @@ from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.executor.internal_api import needs_linux
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
@@ -68,7 +69,7 @@ class Node(NodeApi):
         SettingsError: A setting is invalid, or the system is not Linux.
     """
 
-    def __init__(self, settings: NodeSettings) -> None:
+    def __init__(self, settings: NodeSettings, *, _timings: Timings = DEFAULT_TIMINGS) -> None:
         if (why := needs_linux("a node")) is not None:
             raise SettingsError(why)
         self._settings = settings = settings.checked()
@@ -80,7 +81,9 @@ class Node(NodeApi):
         self._is_kafka_prepared = False
         self._parts: Parts | None = None
         self._remote_leases = RemoteLeaseMarker(settings.data_dir)
-        self._core = LocalParts(settings, self.why_not_ready, self.fail, outwaits_lease=self._remote_leases.is_set)
+        self._core = LocalParts(
+            settings, _timings, self.why_not_ready, self.fail, outwaits_lease=self._remote_leases.is_set
+        )
 
     def start(self) -> None:
         """Open the ledger, create any missing topics, load the handlers and start consuming tasks.

@@ -30,6 +30,7 @@ from quorate.cluster.node.node import Node
 from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.cluster.web.actions import ACTIONS, Messages, parameters_for_log
 from quorate.cluster.web.api.routes import HttpApi
 from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
@@ -62,10 +63,12 @@ Endpoint = Callable[[Request, Visitor], Awaitable[Response]]
 class WebApp:
     """Builds the ASGI application, `app`. Until the node has started, it serves only probes and static files."""
 
-    def __init__(self, settings: NodeSettings, node: Node, access: PageAccess) -> None:
+    def __init__(
+        self, settings: NodeSettings, node: Node, access: PageAccess, timings: Timings = DEFAULT_TIMINGS
+    ) -> None:
         self._node = node
         self._authorizer = RequestAuthorizer(node, access)
-        self._metrics = NodeMetrics(node)
+        self._metrics = NodeMetrics(node, timings)
         self._calls = NodeCalls(settings, node)
         self._feeds = Feeds(live_parts(self._calls))
         routes = [

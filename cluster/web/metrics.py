@@ -27,10 +27,10 @@ from prometheus_client.registry import Collector
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.values.log.topics import LANES
+from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
 from quorate.executor.internal_api import EDGES_S
 
-STALE_S = 30.0  # an older backlog is omitted, because it would mislead an autoscaler
 QUEUES_MAX = 200  # queue metrics cover only this many handlers, those with the most tasks
 
 HANDLER_COUNTERS = {
@@ -59,9 +59,9 @@ Row = Sequence[Any]  # the values of a sample's labels, and then its own
 class NodeMetrics:
     """The metrics of one node, which must have started before they are scraped."""
 
-    def __init__(self, node: NodeApi) -> None:
+    def __init__(self, node: NodeApi, timings: Timings = DEFAULT_TIMINGS) -> None:
         self._registry = CollectorRegistry()
-        self._registry.register(_NodeCollector(node))
+        self._registry.register(_NodeCollector(node, timings.stale_backlog_s))
         ProcessCollector(registry=self._registry)
 
     def text(self, accept: str) -> tuple[bytes, str]:
@@ -73,8 +73,9 @@ class NodeMetrics:
 class _NodeCollector(Collector):
     """Builds the metrics on each scrape from the status reports of the local node."""
 
-    def __init__(self, node: NodeApi) -> None:
+    def __init__(self, node: NodeApi, stale_s: float) -> None:
         self._node = node
+        self._stale_s = stale_s
 
     def describe(self) -> list[Metric]:
         """Describe nothing, so that registering the collector cannot call `collect` while the node is starting."""
@@ -83,8 +84,8 @@ class _NodeCollector(Collector):
     def collect(self) -> Iterator[Metric]:
         now_ms = wall_clock_ms()
         yield from _node_metrics(self._node.view())
-        yield from _lane_metrics(self._node.lanes(with_reasons=False), now_ms)
-        yield from _queue_metrics(self._node.queues(), now_ms)
+        yield from _lane_metrics(self._node.lanes(with_reasons=False), now_ms, self._stale_s)
+        yield from _queue_metrics(self._node.queues(), now_ms, self._stale_s)
         yield from _run_metrics(self._node.runs(after_ms=now_ms))  # only the totals, without any past periods
 
 
@@ -155,7 +156,7 @@ def _connected(node: NodeView) -> int:
     return 1 + sum(peer.connected for peer in node.peers)
 
 
-def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
+def _lane_metrics(view: LanesView, now_ms: int, stale_s: float) -> Iterator[Metric]:
     def by_lane(name: str, text: str, value: Callable[[str], float], lanes: Sequence[str] = LANES) -> Metric:
         return _labelled(name, text, "lane", [(lane, value(lane)) for lane in lanes])
 
@@ -173,7 +174,7 @@ def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
         lambda lane: _age_s(lanes[lane].waits_since_ms, now_ms),
     )
     yield by_lane("quorate_lane_paused", f"1 if the lane is paused. {CLUSTER}", lambda lane: backlog[lane].paused)
-    if now_ms - view.backlog_ms < STALE_S * 1000:
+    if now_ms - view.backlog_ms < stale_s * 1000:
         yield by_lane(
             "quorate_kafka_lag_tasks",
             f"Unfinished tasks in Kafka, including running ones. {CLUSTER}",
@@ -192,8 +193,8 @@ def _lane_metrics(view: LanesView, now_ms: int) -> Iterator[Metric]:
     yield _labelled("quorate_workers_memory_bytes", "Resident memory of the worker processes.", "form", memory)
 
 
-def _queue_metrics(view: QueuesView, now_ms: int) -> Iterator[Metric]:
-    if now_ms - view.counted_ms >= STALE_S * 1000:
+def _queue_metrics(view: QueuesView, now_ms: int, stale_s: float) -> Iterator[Metric]:
+    if now_ms - view.counted_ms >= stale_s * 1000:
         return
     queues = sorted(view.queues, key=lambda queue: queue.waiting + queue.running, reverse=True)[:QUEUES_MAX]
 

@@ -138,7 +138,7 @@ def _annotations(obj: Object) -> Iterator[str | Expr | None]:
     if isinstance(obj, Function):
         for variant in (obj, *documented_overloads(obj)):
             yield variant.returns
-            yield from (parameter.annotation for parameter in variant.parameters)
+            yield from (parameter.annotation for parameter in variant.parameters if not parameter.name.startswith("_"))
     elif isinstance(obj, Attribute):
         if obj.parent is not None and obj.parent.is_module:
             yield obj.value

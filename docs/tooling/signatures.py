@@ -41,7 +41,7 @@ def _call(head: str, function: Function, tail: str) -> str:
     parts: list[str] = []
     previous = None
     for obj in function.parameters:
-        if obj.name in ("self", "cls"):
+        if obj.name in ("self", "cls") or (obj.name.startswith("_") and obj.kind is ParameterKind.keyword_only):
             continue
         if previous is ParameterKind.positional_only and obj.kind is not previous:
             parts.append("/")

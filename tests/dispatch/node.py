@@ -17,6 +17,7 @@ from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
+from quorate.cluster.values.timings import Timings
 from quorate.consensus import operations
 from quorate.executor import Guarantee, Lane
 from tests.dispatch.deliveries import Deliveries
@@ -73,6 +74,7 @@ class Node:
         settings = SimpleNamespace(prefix=PREFIX, name=name, listen=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
         parts: dict[str, Any] = {
             "settings": settings,
+            "timings": Timings(check_for_s=2.5),
             "ledger": self.keys,
             "executor": self.workers,
             "limits": SimpleNamespace(rules=lambda: world.rules, state=LimitsState),

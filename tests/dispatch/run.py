@@ -15,7 +15,7 @@ from quorate.cluster.node.dispatch import review, sweep, upkeep
 from quorate.cluster.node.dispatch.index import index, overflow, partition
 from quorate.cluster.node.dispatch.loans import lender
 from quorate.cluster.node.flow import flow_thread, tasks_in_flight
-from quorate.cluster.node.lifecycle import life_driver, run_rules, suspects
+from quorate.cluster.node.lifecycle import life_driver, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep
 from quorate.cluster.node.recovery import key_ceiling
 from tests.dispatch import recovery
@@ -41,7 +41,6 @@ THRESHOLDS = (
     (index, "PROTECTED_S", 0.3),
     (flow_thread, "IN_FLIGHT_BYTES_MAX", 2 << 20),
     (suspects, "PROBATION_S", 1.0),
-    (run_rules, "CHECK_FOR_S", 2.5),
     (order_upkeep, "SKIP_AFTER_S", 1.0),
     (bursts, "ABANDONED_AFTER_MS", 2000),
     (key_ceiling, "CEILING_STEP", 200),

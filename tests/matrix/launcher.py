@@ -17,38 +17,37 @@ from contextlib import suppress
 from functools import wraps
 from typing import Any, Final
 
+from quorate.cluster.values.timings import Timings
 from quorate.consensus import ClaimState, KeyService
 from tests.matrix.breakpoints import OUTCOME, report
 from tests.matrix.hooks import HOOKS, READ, Hook, Marked, find, places_read
 
 LEASE_S: Final = 5.0
-CHECK_FOR_S: Final = 3.0  # a task is in doubt after its check has answered unknown for this long
+TIMINGS: Final = Timings(lease_s=LEASE_S, check_for_s=3.0)
 
 
 def main() -> None:
-    breakpoints, *argv = sys.argv[1:]
+    breakpoints = sys.argv.pop(1)
     marked = Marked(point="", key=0, places=set())
     ledgers: list[KeyService] = []
-    _shorten(ledgers)
+    _collect(ledgers)
     _observe(marked)
     for point, hook in HOOKS.items():
         _wrap(hook, point, marked, breakpoints)
     threading.Thread(target=_listen, args=(marked, ledgers, breakpoints), name="matrix", daemon=True).start()
-    from quorate.cluster.cli.main import app  # last, because it imports some wrapped functions by name
+    from quorate.cluster.cli.main import run  # last, because it imports some wrapped functions by name
 
-    app(argv)
+    run(TIMINGS)
 
 
-def _shorten(ledgers: list[KeyService]) -> None:
-    """Shorten the node's timeouts, and append its `KeyService` to `ledgers` when it is created."""
-    from quorate.cluster.node.lifecycle import run_rules as runs
+def _collect(ledgers: list[KeyService]) -> None:
+    """Append the node's `KeyService` to `ledgers` when it is created."""
     from quorate.cluster.node.parts import local_parts
 
     def make(*arguments: Any, **options: Any) -> KeyService:
-        ledgers.append(KeyService(*arguments, **options, lease_s=LEASE_S))
+        ledgers.append(KeyService(*arguments, **options))
         return ledgers[-1]
 
-    runs.CHECK_FOR_S = CHECK_FOR_S
     assert local_parts.KeyService is KeyService, "the node creates its ledger in another module"
     local_parts.KeyService = make  # type: ignore[misc,assignment]
 

@@ -33,6 +33,7 @@ from quorate.cluster.values.configuration.kafka_properties import overlaid, prop
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.cluster.values.settings import NodeSettings, read_settings
+from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.cluster.watched_thread import report_thread_crashes
 from quorate.executor.internal_api import LogForm
 
@@ -105,7 +106,7 @@ def node(
         if check:
             _check(settings, json_output=json_output)
         else:
-            _run(settings, json_output=json_output)
+            _run(settings, context.obj or DEFAULT_TIMINGS, json_output=json_output)
 
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
@@ -137,7 +138,7 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     print_findings([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
 
 
-def _run(settings: NodeSettings, *, json_output: bool) -> None:
+def _run(settings: NodeSettings, timings: Timings, *, json_output: bool) -> None:
     """Install the signal handlers and serve. The first signal during startup interrupts it with `_StoppedEarly`."""
     stop, is_started = StopFlag(), threading.Event()
 
@@ -150,12 +151,14 @@ def _run(settings: NodeSettings, *, json_output: bool) -> None:
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, on_signal)
     try:
-        _serve(settings, stop, is_started, json_output=json_output)
+        _serve(settings, timings, stop, is_started, json_output=json_output)
     except _StoppedEarly:
         logging.getLogger(__name__).info("node_stopped_while_it_started")
 
 
-def _serve(settings: NodeSettings, stop: StopFlag, is_started: threading.Event, *, json_output: bool) -> None:
+def _serve(
+    settings: NodeSettings, timings: Timings, stop: StopFlag, is_started: threading.Event, *, json_output: bool
+) -> None:
     """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
     from quorate.cluster.node.core_affinity import CoreAffinity
@@ -170,7 +173,7 @@ def _serve(settings: NodeSettings, stop: StopFlag, is_started: threading.Event, 
     try:
         for warning in misspelling_warnings(os.environ):
             logging.getLogger(__name__).warning("%s", warning)
-        running = Node(settings)
+        running = Node(settings, _timings=timings)
     except ConsensusError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     report_thread_crashes(running.fail)
@@ -187,7 +190,7 @@ def _serve(settings: NodeSettings, stop: StopFlag, is_started: threading.Event, 
         await_majority=running.await_majority,
         when_finished=running.when_finished,
     )
-    web = _web_server(settings, running, guard) if settings.probes else None
+    web = _web_server(settings, timings, running, guard) if settings.probes else None
     try:
         if web is not None:
             web.start()
@@ -264,7 +267,7 @@ def _force_exit_soon(code: int) -> None:
     timer.start()
 
 
-def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServer:
+def _web_server(settings: NodeSettings, timings: Timings, running: Node, guard: Guard) -> WebServer:
     """Create the web server, importing its libraries only when it is enabled."""
     from quorate.cluster.web.app import WebApp
     from quorate.cluster.web.page_access import PageAccess
@@ -279,6 +282,7 @@ def _web_server(settings: NodeSettings, running: Node, guard: Guard) -> WebServe
             "data; set --api-tokens",
             settings.probes,
         )
-    app = WebApp(settings, running, PageAccess(guard.callers, is_local=is_local, proxy_host=settings.web_proxy_host))
+    access = PageAccess(guard.callers, is_local=is_local, proxy_host=settings.web_proxy_host)
+    app = WebApp(settings, running, access, timings)
     files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
     return WebServer(settings.probes, app.app, files, app.close)

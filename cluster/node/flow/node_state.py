@@ -29,6 +29,7 @@ from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.timings import Timings
 from quorate.cluster.watched_thread import Failed
 from quorate.consensus import KeyService
 from quorate.executor import Batch, Capacity, Executor, Guarantee, HandlerError, Limit
@@ -57,6 +58,7 @@ class NodeContext(Protocol):
     """
 
     settings: NodeSettings
+    timings: Timings
     ledger: KeyService
     executor: Executor
     limits: LimitsInForce

@@ -69,7 +69,7 @@ class TasksInFlight:
         self._ledger = ledger
         permits = TaskPermits(Account(context.permits))
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
-        self.life = TaskLife(permits)
+        self.life = TaskLife(permits, context.timings)
         self.state = LiveNodeState(context, self.life, permits, terms)
         self.is_stopping = False
         self.classifier = RecordClassifier(terms, ledger, context.limits.rules)

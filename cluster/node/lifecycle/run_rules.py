@@ -17,8 +17,9 @@ from quorate.cluster.node.lifecycle.live_task import Ending, LiveTask, RunEnd
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.lifecycle.suspects import Verdict, judge
 from quorate.cluster.node.lifecycle.task_store import TaskStore
-from quorate.cluster.node.lifecycle.timers import CHECK_FOR_S, check_again_s
+from quorate.cluster.node.lifecycle.timers import check_again_s
 from quorate.cluster.values.formats.lost_result import LOST_RESULT
+from quorate.cluster.values.timings import Timings
 from quorate.consensus import Outcome
 from quorate.executor import Answer, Guarantee
 
@@ -36,9 +37,10 @@ class RunRules:
     the retry policy that allows the retry. With `rule=None`, the retry does not count toward the limit of attempts.
     """
 
-    def __init__(self, store: TaskStore, steps: Steps) -> None:
+    def __init__(self, store: TaskStore, steps: Steps, timings: Timings) -> None:
         self._store = store
         self._steps = steps
+        self._timings = timings
 
     def begin(self, task: LiveTask) -> None:
         """Run, check or abandon a task whose claim has just been granted."""
@@ -83,7 +85,7 @@ class RunRules:
                 steps.release(task)
             case Answer.NOT_DONE:
                 self._run_unless_poison(task)
-            case Answer.UNKNOWN if store.now - task.checking_since >= CHECK_FOR_S:
+            case Answer.UNKNOWN if store.now - task.checking_since >= self._timings.check_for_s:
                 steps.doubt(task, task.unknown_why or "the check could not determine whether the task took effect")
             case Answer.UNKNOWN:
                 steps.settle(task, check_again_s(task.unknown_answers))

@@ -54,6 +54,7 @@ from quorate.cluster.node.lifecycle.node_events import NodeEvents
 from quorate.cluster.node.lifecycle.run_rules import RunRules
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.lifecycle.task_store import Permits, TaskStore
+from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 
 STRAYS_KEPT = 100
@@ -79,10 +80,10 @@ class TaskLife:
         strays: The most recent ignored events.
     """
 
-    def __init__(self, permits: Permits | None = None) -> None:
+    def __init__(self, permits: Permits | None = None, timings: Timings = DEFAULT_TIMINGS) -> None:
         self._store = TaskStore(permits)
         self._steps = Steps(self._store)
-        self._rules = RunRules(self._store, self._steps)
+        self._rules = RunRules(self._store, self._steps, timings)
         self._node_events = NodeEvents(self._store, self._steps)
         self.in_flight_bytes: Counter[str] = Counter()
         self.overtaken = 0

@@ -8,7 +8,6 @@ from __future__ import annotations
 from heapq import heappop, heappush
 
 CHECK_FIRST_S, CHECK_LONGEST_S = 1.0, 60.0
-CHECK_FOR_S = 600.0  # after checks have answered unknown for this long, an operator must decide
 
 
 def check_again_s(unknown_answers: int) -> float:

@@ -20,6 +20,7 @@ from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.timings import Timings
 from quorate.cluster.watched_thread import Failed
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee, Outcome
@@ -34,9 +35,16 @@ class LocalParts:
     """
 
     def __init__(
-        self, settings: NodeSettings, why_not_ready: Callable[[], str], failed: Failed, *, outwaits_lease: bool
+        self,
+        settings: NodeSettings,
+        timings: Timings,
+        why_not_ready: Callable[[], str],
+        failed: Failed,
+        *,
+        outwaits_lease: bool,
     ) -> None:
         self.settings = settings
+        self.timings = timings
         self.why_not_ready = why_not_ready
         self.failed = failed
         self.is_closing = threading.Event()  # set when the node is stopping, and its tasks have ended
@@ -60,6 +68,7 @@ class LocalParts:
             sync=SyncMode(settings.sync),
             tls=None if settings.tls_dir is None else TlsFiles.of_node(settings.tls_dir, settings.listen),
             insecure=settings.insecure,
+            lease_s=timings.lease_s,
             joining=settings.join,
             tables=[
                 self.limits.table,

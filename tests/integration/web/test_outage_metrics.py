@@ -8,16 +8,17 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from quorate.cluster.local.dev_broker import DevBroker
+from quorate.cluster.values.timings import Timings
 from tests.clusters import Clusters
 from tests.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]  # the metric lasts for 30 seconds
+pytestmark = pytest.mark.slow
 
 WITHIN_S = 120.0
 
 
 def test_the_backlog_metric_disappears_while_the_leader_metric_stays(broker: DevBroker, clusters: Clusters) -> None:
-    cluster = clusters.start(1, kafka=broker.bootstrap, web=True, prefix="quorate")
+    cluster = clusters.start(1, kafka=broker.bootstrap, web=True, timings=Timings(stale_backlog_s=8.0))
     [node] = cluster.nodes
 
     def scrape() -> dict[str, float]:

@@ -34,7 +34,7 @@ def test_a_scrape_is_open_metrics_with_users_names_as_text() -> None:
 def test_the_work_left_is_zero_only_when_no_task_is_left_and_never_guessed() -> None:
     assert scraped(lanes(left=6))["quorate_work_left_seconds"][0].value == 18
     assert scraped(lanes(left=0))["quorate_work_left_seconds"][0].value == 0
-    assert "quorate_work_left_seconds" not in scraped(lanes(left=0, seen_s_ago=60)), "an autoscaler would believe it"
+    assert "quorate_work_left_seconds" not in scraped(lanes(left=0, seen_s_ago=31)), "an autoscaler would believe it"
 
 
 def named_in(path: Path) -> Iterator[str]:
