@@ -60,6 +60,7 @@ def test_a_waiting_batch_blocks_no_other_handler_and_its_tasks_can_be_cancelled(
     until(lambda: queued(client, "batched") == 2, "the tasks are queued")
     assert client.submit("unbatched").result(WITHIN_S) == "unbatched"
     assert cancelled.cancel()
+    until(lambda: queued(client, "batched") == 1, "the cancelled task cannot take a place in the batch")
     run(client, "batched", log, OTHERS)
     assert waiting.result(WITHIN_S) == [waiting.key, "ok", {}]
     assert cancelled.key not in runs(log)
