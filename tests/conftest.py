@@ -28,7 +28,6 @@ pytest_plugins = ["tests.kinds"]
 
 REQUIRE_ALL = os.environ.get("QUORATE_REQUIRE_ALL") == "1"
 BACKGROUND_TIMEOUT_S = 4000  # a test in the background may get no CPU time until all others have ended
-BROKER_ADDRESS = pytest.StashKey[str]()
 BROKER_FOLDER = pytest.StashKey[Path]()
 CPU_GROUPS = pytest.StashKey[Path]()
 HAS_FAILED = pytest.StashKey[bool]()
@@ -144,7 +143,6 @@ def kafka(request: pytest.FixtureRequest) -> str:
     if not (address := os.environ.get("QUORATE_KAFKA")):
         request.getfixturevalue("kafka_parts")
         address = shared_broker.start_or_attach(stash[BROKER_FOLDER], Path(f"{stash[CPU_GROUPS]}-broker"))
-    stash[BROKER_ADDRESS] = address
     return address
 
 
@@ -181,15 +179,6 @@ def topic_prefix(request: pytest.FixtureRequest) -> Iterator[str]:
     yield prefix
     if shared is not None:
         shared_broker.delete_topics(shared, prefix)
-
-
-@pytest.fixture(scope="module", autouse=True)
-def topics_of_the_module(request: pytest.FixtureRequest) -> Iterator[None]:
-    """Delete the topics under `shared_broker.new_prefix` after the module's other fixtures have stopped their nodes."""
-    yield
-    prefixes, shared_broker.module_prefixes[:] = tuple(shared_broker.module_prefixes), []
-    if prefixes and (address := request.config.stash.get(BROKER_ADDRESS, None)):
-        shared_broker.delete_topics(address, *prefixes)
 
 
 def _fail_if_skipped(report: Report) -> Report:

@@ -27,8 +27,6 @@ HEAP_MB = 1536
 LOCK_S = START_S + 60.0
 REQUEST_S = 60.0
 
-module_prefixes: list[str] = []  # what `new_prefix` has returned to the current test module
-
 
 def start_or_attach(folder: Path, cpu_group: Path) -> str:
     """Return the address of the broker in `folder`, and start the broker first if it is not running."""
@@ -45,12 +43,6 @@ def start_or_attach(folder: Path, cpu_group: Path) -> str:
 
 def unique_prefix() -> str:
     return f"t{uuid.uuid4().hex[:12]}"
-
-
-def new_prefix() -> str:
-    """Return a unique prefix for topics and groups. Its topics are deleted when the current test module ends."""
-    module_prefixes.append(prefix := unique_prefix())
-    return prefix
 
 
 def delete_topics(address: str, *prefixes: str) -> None:

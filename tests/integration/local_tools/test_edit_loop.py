@@ -18,7 +18,7 @@ from quorate.cluster.cli.outcome import EXIT_FAILED
 from quorate.cluster.local.cluster_file import api_addresses
 from quorate.executor.engine.source_versions import RUNS
 from tests import commands
-from tests.shared_broker import new_prefix
+from tests.shared_broker import delete_topics, unique_prefix
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -75,7 +75,8 @@ class Project:
 def project(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Project]:
     folder = tmp_path_factory.mktemp("project")
     (folder / "shop.py").write_text(SHOP.format(answer=0))
-    options = ("--nodes", "2", "--handlers", "shop", "--kafka", kafka, "--prefix", new_prefix())
+    prefix = unique_prefix()
+    options = ("--nodes", "2", "--handlers", "shop", "--kafka", kafka, "--prefix", prefix)
     try:
         started = commands.run("up", "--dir", "cluster", *options, cwd=folder, env=os.environ | STALE_API)
         assert started.returncode == 0, started.stderr
@@ -83,6 +84,7 @@ def project(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pr
             yield Project(folder, client)
     finally:
         commands.run("down", "--dir", "cluster", cwd=folder, env=os.environ | STALE_API)
+        delete_topics(kafka, prefix)
 
 
 def test_a_handler_submits_to_its_own_cluster_and_json_becomes_a_dataclass(project: Project) -> None:
