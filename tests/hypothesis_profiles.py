@@ -15,6 +15,11 @@ from hypothesis.internal.conjecture import providers
 UNTIMED = {"deadline": None, "suppress_health_check": [HealthCheck.too_slow], "print_blob": True}
 
 
+def examples(count: int) -> int:
+    """Return the `max_examples` of a property that has its own number. Like all others, it gets a quarter in `dev`."""
+    return max(1, count // 4) if settings.get_current_profile_name() == "dev" else count
+
+
 def load_profile(default: str) -> None:
     failures = DirectoryBasedExampleDatabase(".hypothesis/examples")
     settings.register_profile("dev", max_examples=50, derandomize=True, database=None, **UNTIMED)

@@ -21,6 +21,7 @@ from quorate.consensus.ledger.executed import Outcome
 from quorate.consensus.ledger.marks import CancelKind
 from quorate.consensus.ledger.packed.sharded_bitmap import SHARD_KEYS
 from quorate.consensus.operations import BindAnswer, CancelAnswer, ClaimAnswer, ExecuteAnswer, UnbindAnswer
+from tests.hypothesis_profiles import examples
 from tests.ledger_driver import Driver, Refusal
 
 KEYS = [1, 2, 3, 4, 5, SHARD_KEYS - 1, SHARD_KEYS, SHARD_KEYS + 1, 3 * SHARD_KEYS, 7 * SHARD_KEYS]
@@ -422,4 +423,4 @@ class LedgerBesideTwin(RuleBasedStateMachine):
 
 
 TestLedgerBesideTwin = LedgerBesideTwin.TestCase
-TestLedgerBesideTwin.settings = settings(stateful_step_count=80, max_examples=100)
+TestLedgerBesideTwin.settings = settings(stateful_step_count=80, max_examples=examples(100))

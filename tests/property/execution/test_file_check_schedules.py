@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 
 from quorate.executor import Context, checks
 from quorate.executor.checks import AlreadyMarked, Answer, ask
+from tests.hypothesis_profiles import examples
 
 STEPS = ("link", "rename", "unlink", "lstat", "stat", "fsync", "open")
 STEP_S = 10.0
@@ -140,7 +141,7 @@ def noting(failures: list[AssertionError], question: Question) -> Callable[[], N
     return ask_and_note
 
 
-@settings(max_examples=250)
+@settings(max_examples=examples(250))
 @given(schedules, st.booleans())
 def test_at_most_one_attempt_enters_the_block_and_no_answer_is_wrong(schedule: Schedule, to_the_end: bool) -> None:
     effects: list[int] = []
@@ -176,7 +177,7 @@ def test_at_most_one_attempt_enters_the_block_and_no_answer_is_wrong(schedule: S
         assert len(effects) == 1
 
 
-@settings(max_examples=250)
+@settings(max_examples=examples(250))
 @given(schedules, st.booleans())
 def test_a_result_never_changes_once_it_is_there_and_no_answer_is_wrong(schedule: Schedule, to_the_end: bool) -> None:
     failures: list[AssertionError] = []

@@ -12,7 +12,9 @@ from typing import Any
 from hypothesis import settings
 from hypothesis import strategies as st
 
-PER_SAMPLE = settings(max_examples=100)
+from tests.hypothesis_profiles import examples
+
+PER_SAMPLE = settings(max_examples=examples(100))
 WRONG_VALUES = (
     *(None, True, 0, -1, 1000, 2**32, 2**64 - 1, -(2**63), 0.5, math.inf, math.nan),
     *("", "x", "9" * 5000, b"", b"\xff", [], [None], [[]], [1, 2], {}, {"x": []}),

@@ -13,6 +13,7 @@ from tests.chaos.linearizability.history import RecordedCall
 from tests.chaos.linearizability.key_history import check_keys, key_histories
 from tests.chaos.linearizability.key_model import Act, KeyModel, Request, Sessions, exactly
 from tests.chaos.linearizability.search import UNANSWERED, Operation, check_linearizable
+from tests.hypothesis_profiles import examples
 from tests.unit.chaos.test_linearizability import explained_by_some_order
 
 KEY = 7
@@ -213,6 +214,6 @@ def operations(draw: st.DrawFn) -> Operation:
 
 
 @given(st.lists(operations(), max_size=5))
-@settings(max_examples=2000)
+@settings(max_examples=examples(2000))
 def test_the_search_agrees_with_the_definition_on_keys(history: list[Operation]) -> None:
     assert check_linearizable(history, KeyModel()).good == explained_by_some_order(history, KeyModel())

@@ -18,6 +18,7 @@ from quorate.consensus.operations import Operation
 from tests.chaos.linearizability.blocks import check_blocks
 from tests.chaos.linearizability.history import RecordedCall
 from tests.chaos.linearizability.key_history import check_keys
+from tests.hypothesis_profiles import examples
 
 STEP = 10  # between two applied commands
 KEYS = 3
@@ -181,7 +182,7 @@ def take(
 
 
 @given(st.lists(STEPS, min_size=8, max_size=25))
-@settings(max_examples=300)
+@settings(max_examples=examples(300))
 def test_what_the_ledger_answers_is_believed(steps: list[dict[str, Any]]) -> None:
     world = World()
     for step in steps:

@@ -11,6 +11,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from tests.chaos.linearizability.search import UNANSWERED, Model, Operation, Status, check_linearizable
+from tests.hypothesis_profiles import examples
 
 
 class Register:
@@ -152,7 +153,7 @@ def operations(draw: st.DrawFn) -> Operation:
 
 
 @given(st.lists(operations(), max_size=6))
-@settings(max_examples=2000)
+@settings(max_examples=examples(2000))
 @example([called(0, 1, "write", 1), called(1, 2, "read", answer=0)])
 def test_the_search_agrees_with_the_definition(history: list[Operation]) -> None:
     assert check_linearizable(history, Register()).good == explained_by_some_order(history, Register())
