@@ -112,6 +112,7 @@ if TYPE_CHECKING:
     from quorate.executor.values.text.printable import printable as printable
     from quorate.executor.values.text.printable import printable_json as printable_json
     from quorate.executor.values.text.printable import utf8_safe as utf8_safe
+    from quorate.executor.values.text.reloaded_file import ReloadedFile as ReloadedFile
     from quorate.executor.values.text.text_files import UnreadableFile as UnreadableFile
     from quorate.executor.values.text.text_files import decode_text as decode_text
     from quorate.executor.values.text.text_files import read_file as read_file
@@ -189,6 +190,7 @@ _NAMES = {  # module -> the names that it provides
     "values.task": ("LogForm",),
     "values.text.log_lines": ("LoggedTask", "log_formatter"),
     "values.text.printable": ("printable", "printable_json", "utf8_safe"),
+    "values.text.reloaded_file": ("ReloadedFile",),
     "values.text.text_files": ("UnreadableFile", "decode_text", "read_file", "read_text_file"),
 }
 _MODULES = {name: f"quorate.executor.{module}" for module, names in _NAMES.items() for name in names}

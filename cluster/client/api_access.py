@@ -28,28 +28,33 @@ def api_access(
         access = _access(token or own.token, ca or own.ca, certificate or own.certificate, own.server_name)
         return parse_addresses(own.api), access
     parsed = parse_addresses(addresses or transports().address)  # only a test's transport has a default address
+    token = token or os.environ.get("QUORATE_TOKEN", "").strip()
     return parsed, _access(
-        token or os.environ.get("QUORATE_TOKEN", "").strip(),
+        token,
         ca or os.environ.get("QUORATE_CA", ""),
         certificate or os.environ.get("QUORATE_CERTIFICATE", ""),
+        token_file="" if token else os.environ.get("QUORATE_TOKEN_FILE", ""),
     )
 
 
-def _access(token: str, ca: str | Path, certificate: str | Path, server_name: str = "") -> Access | None:
+def _access(
+    token: str, ca: str | Path, certificate: str | Path, server_name: str = "", token_file: str = ""
+) -> Access | None:
     """Return the validated credentials, or None if there are none. Raises `SettingsError`."""
-    if not (token or ca or certificate):
+    if not (token or token_file or ca or certificate):
         return None
     from quorate.executor import ExecutorError  # imported late: most clients have no credentials
     from quorate.executor.internal_api import Access
 
-    access = Access(
-        ca=Path(ca) if ca else None,
-        certificate=Path(certificate) if certificate else None,
-        key=Path(certificate).with_suffix(".key") if certificate else None,
-        token=token or None,
-        server_name=server_name or None,
-    )
     try:
+        access = Access(
+            ca=Path(ca) if ca else None,
+            certificate=Path(certificate) if certificate else None,
+            key=Path(certificate).with_suffix(".key") if certificate else None,
+            token=token or None,
+            token_file=Path(token_file) if token_file else None,
+            server_name=server_name or None,
+        )
         access.client()  # called only to validate the credentials
     except ExecutorError as error:
         raise SettingsError(f"cannot use the API credentials: {error}") from None

@@ -68,7 +68,8 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
             handler, the node that runs it, with credentials that this node provides.
         timeout_s: The default deadline of a call, in seconds. `wait` and `result` have their own default.
         keys_block: How many task keys to reserve at a time. The block grows if it is used up quickly.
-        token: The API token, if the nodes require authentication. The default is `$QUORATE_TOKEN`.
+        token: The API token, if the nodes require authentication. The default is `$QUORATE_TOKEN`, or else the first
+            line of the file `$QUORATE_TOKEN_FILE`, which is read again when it changes.
         ca: The PEM certificate of the certificate authority, for TLS. The default is `$QUORATE_CA`.
         certificate: A PEM client certificate, with its private key next to it (`w1.crt` and `w1.key`). The default is
             `$QUORATE_CERTIFICATE`.

@@ -44,7 +44,6 @@ class Channels:
     def __init__(self, access: Access | None = None) -> None:
         _enable_gevent()
         self._access = access
-        self._headers = None if access is None else access.headers()
         self._connections = Connections(grpc, access, lambda channel: channel.close())
         self._submits = SubmitLinks(access)
         self._liveness = Liveness(self._start_probe)
@@ -104,8 +103,10 @@ class Channels:
         try:
             with self._connections.method(address, method) as send:
                 if fallback is None or timeout_s <= LONG_REQUEST_S:
-                    return send(request, timeout=timeout_s, metadata=self._headers)
-                return self._watch(send.future(request, timeout=timeout_s, metadata=self._headers), address, fallback)
+                    return send(request, timeout=timeout_s, metadata=_headers(self._access))
+                return self._watch(
+                    send.future(request, timeout=timeout_s, metadata=_headers(self._access)), address, fallback
+                )
         except grpc.RpcError as error:
             cause = tls_problem(address, self._access) if may_be_tls_failure(error) else None
             raise error_of(address, error, cause) from None
@@ -166,7 +167,6 @@ class _LoopChannels:
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
-        self._headers = None if access is None else access.headers()
         self._connections = Connections(grpc.aio, access, self._close_later)
         self._submits = AsyncSubmitLinks(access)
         self._liveness = Liveness(self._start_probe)
@@ -224,7 +224,7 @@ class _LoopChannels:
     async def _call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None) -> Any:
         try:
             with self._connections.method(address, method) as send:
-                pending = send(request, timeout=timeout_s, metadata=self._headers)
+                pending = send(request, timeout=timeout_s, metadata=_headers(self._access))
                 if fallback is None or timeout_s <= LONG_REQUEST_S:
                     return await pending
                 return await self._watch(asyncio.ensure_future(pending), address, fallback)
@@ -282,3 +282,8 @@ def _enable_gevent() -> None:
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("threading"):
         import_module("grpc.experimental.gevent").init_gevent()
+
+
+def _headers(access: Access | None) -> tuple[tuple[str, str], ...] | None:
+    """Return the metadata for one call. It is not cached, because the token's file may change."""
+    return None if access is None else access.headers()

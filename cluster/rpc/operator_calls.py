@@ -193,6 +193,7 @@ CALLS: Mapping[str, OperatorCall] = {call.name: call for call in (*_TABLE, *_OF_
 _APPLICATION_ROLES = {
     **dict.fromkeys(("Submit", "Reserve", "Cancel"), Role.SUBMIT),
     **dict.fromkeys(("Status", "Wait", "Count"), Role.READ),
+    "Work": Role.WORKER,
 }
 # The dataclasses that appear in requests, by the name of their message type.
 VALUES: Mapping[str, Any] = {"DeadFilter": DeadFilter, "Schedule": Schedule, "TaskFilter": TaskFilter}

@@ -341,4 +341,5 @@ def _tls(access: Access | None) -> ssl.SSLContext | None:
 
 
 def _token(access: Access | None) -> bytes:
-    return b"" if access is None or access.token is None else access.token.encode()
+    tokens = () if access is None else access.tokens()
+    return tokens[0].encode() if tokens else b""

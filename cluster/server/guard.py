@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from pathlib import Path
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 import grpc
@@ -17,7 +17,7 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 from quorate.executor import ExecutorError
-from quorate.executor.internal_api import RenewedCredentials, UnreadableFile, is_loopback, read_text_file
+from quorate.executor.internal_api import ReloadedFile, RenewedCredentials, is_loopback
 
 SCHEME = "Bearer "
 METHOD_PREFIX = "/quorate.v1.Quorate/"
@@ -25,25 +25,46 @@ METHOD_PREFIX = "/quorate.v1.Quorate/"
 _log = logging.getLogger(__name__)
 
 
+@dataclass(frozen=True, slots=True)
+class _FileCallers(Collection[Caller]):
+    """The callers that the token file has at each moment, followed by the `added` ones."""
+
+    file: ReloadedFile[tuple[Caller, ...]]
+    added: tuple[Caller, ...] = ()
+
+    def __iter__(self) -> Iterator[Caller]:
+        return iter(self.file.current() + self.added)
+
+    def __len__(self) -> int:
+        return len(self.file.current()) + len(self.added)
+
+    def __contains__(self, caller: object) -> bool:
+        return caller in iter(self)
+
+    def __bool__(self) -> bool:
+        return True  # a file without tokens is invalid, so a reload never opens the API
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guard:
     """The TLS and token settings of a node's API.
 
     `credentials` is for gRPC and `context` for the submit port, a separate TCP port for faster submits. Both are None
-    without TLS. `callers` has the name, role and token of each entry in the token file. If it is empty, every client
-    that can connect has full access.
+    without TLS. `callers` has the name, role and token of each entry in the token file, and follows the file's
+    changes. If it is empty, every client that can connect has full access.
     """
 
     credentials: grpc.ServerCredentials | None = None
     context: ReloadingTlsContext | None = None
-    callers: Sequence[Caller] = ()
+    callers: Collection[Caller] = ()
 
     @classmethod
     def of(cls, settings: NodeSettings) -> Guard:
         """Load the files that the settings name. Raises `SettingsError` if one cannot be used."""
-        callers: Sequence[Caller] = ()
+        callers: Collection[Caller] = ()
         if settings.api_tokens is not None:
-            callers = read_callers(_read(settings.api_tokens), str(settings.api_tokens))
+            parse = partial(read_callers, where=str(settings.api_tokens))
+            callers = _FileCallers(ReloadedFile(settings.api_tokens, parse, SettingsError))
         if not is_loopback(settings.bound(settings.api)) and not settings.api_tls:
             _log.warning(
                 "api_is_open api=%s: %s; see --api-tls and --api-tokens",
@@ -52,6 +73,12 @@ class Guard:
             )
         credentials, context = _credentials(settings, with_tokens=bool(callers))
         return cls(credentials=credentials, context=context, callers=callers)
+
+    def admitting(self, caller: Caller) -> Guard:
+        """Return a guard that also admits a caller that is not in the token file."""
+        if isinstance(self.callers, _FileCallers):
+            return replace(self, callers=replace(self.callers, added=(*self.callers.added, caller)))
+        return replace(self, callers=(*self.callers, caller))
 
     @property
     def interceptors(self) -> list[grpc.ServerInterceptor[Any, Any]]:
@@ -122,10 +149,3 @@ def _credentials(
         return credentials, ReloadingTlsContext(files, needs_client_certificate=needs_client_certificate)
     except ExecutorError as error:
         raise SettingsError(f"--api-tls: {error}") from None
-
-
-def _read(path: Path) -> str:
-    try:
-        return read_text_file(path, or_latin_1=True)  # tokens are ASCII; only names and comments can differ
-    except UnreadableFile as error:
-        raise SettingsError(f"{path} {error}") from None

@@ -28,7 +28,7 @@ def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, LocalNo
     access = LocalNodeAccess(api=_address(settings))
     if guard.callers:
         access = replace(access, token=secrets.token_hex(32))
-        guard = replace(guard, callers=(*guard.callers, Caller(CALLER, Role.SUBMIT, access.token)))
+        guard = guard.admitting(Caller(CALLER, Role.SUBMIT, access.token))
     if settings.api_tls and settings.tls_dir is not None:
         # The paths are absolute, because a handler may change the working directory.
         files = TlsFiles.of_node(settings.tls_dir.absolute(), settings.listen)

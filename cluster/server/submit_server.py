@@ -28,6 +28,7 @@ from quorate.cluster.server.listening import listen
 from quorate.cluster.values.errors import SettingsError
 
 CONNECTIONS_MAX = 256  # further clients submit over gRPC
+TOKEN_CHECK_S = 1.0  # how long a connection can still submit after its token was revoked
 HANDSHAKE_S = 5.0
 IDLE_TIMEOUT_S = 2 * IDLE_S  # longer than the client's, so that the client gives up first
 ACCEPT_RETRY_S = 0.1  # pause after a failed accept, such as for lack of file descriptors
@@ -117,29 +118,34 @@ class SubmitServer:
                 # `wrap_socket` detaches the socket that it is given, and `stop` still needs `connection`.
                 link = tls_context.wrap_socket(connection.dup(), server_side=True)
             with link:
-                if self._handshake(link):
+                if (token := self._handshake(link)) is not None:
                     link.settimeout(IDLE_TIMEOUT_S)
-                    self._answer_all(link)
+                    self._answer_all(link, token)
         except (OSError, ValueError) as error:  # the client disconnected, was idle for too long, or broke the protocol
             _log.debug("submit_connection_ended why=%s", error)
         finally:
             self._connections.discard(connection)
             connection.close()
 
-    def _handshake(self, link: socket.socket) -> bool:
-        """Send the proof, check the client's token, and return whether it may submit."""
+    def _handshake(self, link: socket.socket) -> str | None:
+        """Send the proof, and return the client's token, or None if the client may not submit."""
         link.sendall(Frame(OK, 0, self._proof).encode())
         hello = _receive(link, FrameReader(TOKEN_BYTES_MAX))
         if hello is None:
-            return False
-        refusal = self._guard.refusal("Submit", hello.message.decode("utf-8", "replace"))
+            return None
+        token = hello.message.decode("utf-8", "replace")
+        refusal = self._guard.refusal("Submit", token)
         link.sendall((Frame(OK, 0, b"") if refusal is None else _refused(*refusal)).encode())
-        return refusal is None
+        return token if refusal is None else None
 
-    def _answer_all(self, link: socket.socket) -> None:
-        """Answer requests until the client disconnects or the server stops."""
-        reader = FrameReader()
+    def _answer_all(self, link: socket.socket, token: str) -> None:
+        """Answer requests until the client disconnects, its token is revoked, or the server stops."""
+        reader, verified_s = FrameReader(), time.monotonic()
         while (frame := _receive(link, reader)) is not None and self._listener is not None:
+            if time.monotonic() - verified_s >= TOKEN_CHECK_S:
+                if self._guard.refusal("Submit", token) is not None:
+                    return  # the client repeats the request over gRPC, with the token that it has by now
+                verified_s = time.monotonic()
             call = DirectCall(timeout_s=frame.after_ms / 1000)  # in a request, this field is the timeout
             try:
                 request = pb.SubmitRequest.FromString(frame.message)

@@ -183,7 +183,8 @@ class NodeSettings:
     api_tls: bool = option(False, "Serve the API over TLS, using the certificates in --tls-dir.")
     api_tokens: Path | None = option(
         None,
-        "File of tokens for API authentication. Each line is ROLE NAME TOKEN, where ROLE is read, submit or operate.",
+        "File of tokens for API authentication. Each line is ROLE NAME TOKEN, where ROLE is read, submit, worker or "
+        "operate. Changes need no restart.",
     )
     insecure: bool = option(
         False, "Allow connections between nodes, and from remote workers, without TLS on addresses other than loopback."

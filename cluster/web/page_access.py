@@ -13,7 +13,7 @@ Another website can make the user's browser send requests to this server, so the
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
@@ -58,7 +58,7 @@ class PageAccess:
         proxy_host: The host name under which a reverse proxy exposes the server, or "".
     """
 
-    def __init__(self, callers: Sequence[Caller], *, is_local: bool, proxy_host: str = "") -> None:
+    def __init__(self, callers: Collection[Caller], *, is_local: bool, proxy_host: str = "") -> None:
         self._callers = callers
         self._is_local = is_local
         self._proxy_host = proxy_host

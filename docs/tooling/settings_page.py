@@ -14,6 +14,7 @@ from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP
 VARIABLES = {
     "QUORATE_API": "Comma-separated API addresses of the nodes, for clients and commands that are given none.",
     "QUORATE_TOKEN": "API token of a client. See [authentication](../operate/authentication.md).",
+    "QUORATE_TOKEN_FILE": "File with a client's API token, if `QUORATE_TOKEN` is not set. Changes need no restart.",
     "QUORATE_CA": "Path of the CA certificate with which a client verifies the nodes. Setting it enables TLS.",
     "QUORATE_CERTIFICATE": "Path of a client certificate. Its private key is next to it, with the suffix `.key`.",
     "QUORATE_KAFKA_<PROPERTY>": "A Kafka client property: `QUORATE_KAFKA_SASL_USERNAME` sets `sasl.username`. "

@@ -42,7 +42,7 @@ class NodeList:
         self.spreads = spread and len(self._nodes) > 1
         self._access = access
         self._credentials = access.client()
-        if access.token and self._credentials is None and not all(map(is_loopback, self._nodes)) and not insecure:
+        if access.tokens() and self._credentials is None and not all(map(is_loopback, self._nodes)) and not insecure:
             raise ExecutorError(
                 f"the token would be sent to {node} unencrypted; configure certificates for the node, and specify the "
                 "cluster's ca.crt"

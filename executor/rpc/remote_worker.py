@@ -310,6 +310,8 @@ class RemoteWorker:
                 self._receive(message)
         except grpc.RpcError as error:
             why, is_refused = error.details() or "", error.code() in REFUSALS
+            # During a rotation, the node and the worker receive the new token at different times.
+            is_rotating = self._was_accepted and error.code() is grpc.StatusCode.UNAUTHENTICATED
             if self._silent_stream == stream:
                 why = f"it has been silent for {SILENCE_S:g} s"
             is_explained = has_received or is_refused or self._stopping.is_set()
@@ -317,7 +319,7 @@ class RemoteWorker:
                 # A TLS problem is permanent only if the worker has never been accepted. Otherwise it keeps retrying,
                 # because a proxy whose node is down closes the connection in the same way.
                 why, is_refused = tls_problem, not self._was_accepted
-            if is_refused:
+            if is_refused and not is_rotating:
                 self.failure = f"cannot join node {node}: {why}"
             elif has_received and self._session.is_over:
                 why = "the worker has left it"

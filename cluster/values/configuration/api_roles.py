@@ -6,7 +6,7 @@ The token file has one line per token: ROLE NAME TOKEN. Each role includes the l
 from __future__ import annotations
 
 import hmac
-from collections.abc import Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from enum import IntEnum
 
@@ -21,7 +21,8 @@ class Role(IntEnum):
     ANYONE = 0
     READ = 1
     SUBMIT = 2
-    OPERATE = 3
+    WORKER = 3
+    OPERATE = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +34,7 @@ class Caller:
     token: str = field(repr=False)
 
 
-def caller_of(token: str, callers: Sequence[Caller]) -> Caller | None:
+def caller_of(token: str, callers: Iterable[Caller]) -> Caller | None:
     """Return the caller that has this token, or None. Tokens are compared in constant time."""
     found = [one for one in callers if hmac.compare_digest(one.token.encode(), token.encode())]
     return found[0] if found else None

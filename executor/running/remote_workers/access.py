@@ -9,6 +9,7 @@ import hmac
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import grpc
@@ -16,7 +17,7 @@ import grpc
 from quorate.executor.errors import ExecutorError
 from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials
 from quorate.executor.running.remote_workers.tls_diagnosis import diagnose_tls, load_ssl_context
-from quorate.executor.values.text.text_files import UnreadableFile, read_text_file
+from quorate.executor.values.text.reloaded_file import ReloadedFile
 
 TOKEN_VARIABLE = "QUORATE_WORKERS_TOKEN"
 TOKEN_CHARS_MIN = 16
@@ -36,6 +37,12 @@ class Access:
         key: PEM file with the unencrypted private key of `certificate`.
         token: Shared secret that workers send to the node. See `read_token`.
         server_name: The name that the node's certificate must have. The default is the host that is connected to.
+        token_file: File with one token per line, which is used instead of `token`. A node accepts any of them, and a
+            worker sends the first. The file is read again when it changes. While it is unreadable or invalid, the
+            previous tokens stay in use.
+
+    Raises:
+        ExecutorError: `token_file` is unreadable or invalid.
     """
 
     ca: Path | None = None
@@ -43,6 +50,18 @@ class Access:
     key: Path | None = None
     token: str | None = field(default=None, repr=False)
     server_name: str | None = None
+    token_file: Path | None = None
+    _file: ReloadedFile[tuple[str, ...]] | None = field(default=None, init=False, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        if self.token_file is not None:
+            object.__setattr__(self, "_file", _open_token_file(self.token_file))
+
+    def tokens(self) -> tuple[str, ...]:
+        """Return the current tokens, of which a worker sends the first. The tuple is empty if none is configured."""
+        if self._file is not None:
+            return self._file.current()
+        return () if self.token is None else (self.token,)
 
     def server(self) -> grpc.ServerCredentials | None:
         """Build the gRPC credentials for a node.
@@ -56,7 +75,7 @@ class Access:
         if self.certificate is None or self.key is None or self.ca is None:
             return None
         return RenewedCredentials(
-            self.ca, self.certificate, self.key, requires_certificate=self.token is None
+            self.ca, self.certificate, self.key, requires_certificate=not self.tokens()
         ).credentials()
 
     def client(self) -> grpc.ChannelCredentials | None:
@@ -116,7 +135,7 @@ class Access:
 
     def headers(self) -> tuple[tuple[str, str], ...]:
         """Return the gRPC metadata that carries the token, or an empty tuple if there is no token."""
-        return () if self.token is None else ((_HEADER, _SCHEME + self.token),)
+        return ((_HEADER, _SCHEME + tokens[0]),) if (tokens := self.tokens()) else ()
 
     def lets_in(self, headers: Iterable[tuple[str, str | bytes]]) -> bool:
         """Verify the token of an incoming call.
@@ -125,13 +144,14 @@ class Access:
             headers: The call's gRPC metadata.
 
         Returns:
-            `True` if the metadata contains the correct token, or if no token is configured.
+            `True` if the metadata contains one of the tokens, or if no token is configured.
         """
-        if self.token is None:
+        tokens = self.tokens()
+        if not tokens:
             return True
         presented = next((value for name, value in headers if name == _HEADER), "")
         text = presented.encode() if isinstance(presented, str) else presented
-        return hmac.compare_digest(text, (_SCHEME + self.token).encode())
+        return any(hmac.compare_digest(text, (_SCHEME + token).encode()) for token in tokens)
 
 
 def read_token(file: Path | None) -> str | None:
@@ -141,19 +161,29 @@ def read_token(file: Path | None) -> str | None:
         file: The file that contains the token, or `None` to read `$QUORATE_WORKERS_TOKEN`.
 
     Returns:
-        The token without surrounding whitespace, or `None` if there is no file and the variable is not set.
+        The token without surrounding whitespace, or `None` if there is no file and the variable is not set. Of
+        several tokens in a file, it is the first.
 
     Raises:
         ExecutorError: The file cannot be read, or the token is not at least 16 printable ASCII characters.
     """
-    try:
-        found = os.environ.get(TOKEN_VARIABLE) if file is None else read_text_file(file, or_latin_1=True)
-    except UnreadableFile as error:
-        raise ExecutorError(f"{file} {error}") from None
-    if found is None:
-        return None
-    token = found.strip()
-    where = TOKEN_VARIABLE if file is None else str(file)
+    if file is not None:
+        return _open_token_file(file).current()[0]
+    found = os.environ.get(TOKEN_VARIABLE)
+    return None if found is None else _valid_token(found, TOKEN_VARIABLE)
+
+
+def _open_token_file(file: Path) -> ReloadedFile[tuple[str, ...]]:
+    return ReloadedFile(file, partial(_parse_tokens, where=str(file)), ExecutorError)
+
+
+def _parse_tokens(text: str, where: str) -> tuple[str, ...]:
+    lines = [line for line in text.split("\n") if line.strip()]
+    return tuple(_valid_token(line, where) for line in lines or [""])
+
+
+def _valid_token(text: str, where: str) -> str:
+    token = text.strip()
     if len(token) < TOKEN_CHARS_MIN or not token.isascii() or not token.isprintable():
         raise ExecutorError(
             f"the token in {where} is invalid: it needs at least {TOKEN_CHARS_MIN} printable ASCII characters; "

@@ -161,3 +161,21 @@ def test_a_token_is_not_sent_unencrypted_to_a_remote_host_by_default() -> None:
         RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN))
     assert TOKEN not in str(refusal.value)
     RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN), insecure=True)
+
+
+def test_a_worker_that_was_accepted_outlasts_a_rotation_of_the_token(tmp_path: Path) -> None:
+    on_node, on_worker = tmp_path / "node", tmp_path / "worker"
+    on_node.write_text(TOKEN)
+    on_worker.write_text(TOKEN)
+    before, after = ExecutorHarness(()).executor, ExecutorHarness(()).executor
+    with before, after:
+        node = f"127.0.0.1:{before.listen('127.0.0.1:0', Access(token_file=on_node))}"
+        with RemoteWorker(node, [HANDLERS], access=Access(token_file=on_worker), slots=1) as worker:
+            until(lambda: not worker.why_not_ready(), "the worker did not connect")
+            on_node.write_text(TOKEN[::-1])
+            before.stop(0.0)
+            after.listen(node, Access(token_file=on_node))
+            until(lambda: "token" in worker.why_not_ready(), "the old token was not refused")
+            on_worker.write_text(TOKEN[::-1])
+            until(lambda: worker.failure or not worker.why_not_ready(), "the worker did not reconnect")
+            assert worker.failure is None
