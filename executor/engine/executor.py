@@ -77,6 +77,9 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         modules: Names of Python modules that declare handlers. The worker processes import them.
         sources: Other code that provides handlers, such as the results of `of_jars`, `of_libraries` and `of_services`.
         workers: Maximum number of long tasks that run concurrently. Defaults to the number of cores, but at least 2.
+        slots: Maximum number of tasks of any kind that run concurrently. It is only a cap: the pools of workers adapt as
+            they do without it. A call of a batch handler counts once. A task that waits for other tasks does not count,
+            and continues without waiting for a slot. By default there is no cap.
         on_outcomes: Called with the outcomes of tasks that were passed to `offer` or `check`.
         on_done: If set, called with the `seq` of each offered task that returned `None` and printed nothing. These
             tasks are then not reported to `on_outcomes`, which costs about ten times as much per task.
@@ -106,7 +109,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         is_drained: Set this while you offer no tasks, so that remote workers with `spread` choose another executor.
 
     Raises:
-        ExecutorError: The operating system is not Linux, or `workers` or a memory limit is less than 1.
+        ExecutorError: The operating system is not Linux, or `workers`, `slots` or a memory limit is less than 1.
     """
 
     def __init__(
@@ -115,6 +118,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         *,
         sources: Sequence[Source] = (),
         workers: int | None = None,
+        slots: int | None = None,
         on_outcomes: Callable[[list[Outcome]], None] | None = None,
         on_done: Callable[[list[int]], None] | None = None,
         on_run_times: Callable[[list[tuple[int, float]]], None] | None = None,
@@ -134,9 +138,9 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
             raise ExecutorError(why)
         if workers is not None and workers < 1:
             raise ExecutorError(f"workers is {workers}; an executor needs at least 1")
-        for name, megabytes in (("worker_memory_mb", worker_memory_mb), ("memory_mb", memory_mb)):
-            if megabytes is not None and megabytes < 1:
-                raise ExecutorError(f"{name} is {megabytes}; give at least 1, or None for no limit")
+        for name, limit in (("slots", slots), ("worker_memory_mb", worker_memory_mb), ("memory_mb", memory_mb)):
+            if limit is not None and limit < 1:
+                raise ExecutorError(f"{name} is {limit}; give at least 1, or None for no limit")
         cores = gauges.cores()
         self.handlers: dict[str, Handler] = {}
         self.is_drained = False
@@ -163,6 +167,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
             ),
             workers=max(WORKERS_MIN, cores) if workers is None else workers,
             cores=cores,
+            slots=slots,
             limits=self._limits,
             guarantee=guarantee,
             task_log=task_log,

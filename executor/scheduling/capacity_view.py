@@ -22,7 +22,14 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity.admission import Capacity
 from quorate.executor.scheduling.capacity.demand import MEAN_UNKNOWN_S
-from quorate.executor.scheduling.capacity.snapshot import HORIZON_S, HandlerKind, PoolState, Profile, Snapshot
+from quorate.executor.scheduling.capacity.snapshot import (
+    ALL_POOLS,
+    HORIZON_S,
+    HandlerKind,
+    PoolState,
+    Profile,
+    Snapshot,
+)
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED, HandlerQueue
 from quorate.executor.scheduling.lanes.handler_use import BURST_S
@@ -30,6 +37,7 @@ from quorate.executor.scheduling.pools.own_pools import pool_key
 from quorate.executor.scheduling.pools.pool import SLOTS_PER_PROBE, OutsideBacklog, Pool
 from quorate.executor.scheduling.pools.replacements import Replacements
 from quorate.executor.scheduling.pools.runner_load import RunnerState
+from quorate.executor.scheduling.slot_cap import SlotCap
 from quorate.executor.values.stats import Bottleneck, Obstacle, ObstacleKind
 from quorate.executor.values.task import Form, Lane, Task
 
@@ -48,8 +56,14 @@ class CapacityView:
     """
 
     def __init__(
-        self, labels: Labels, handlers: Mapping[str, Handler], backlog: SchedulerBacklog, replacements: Replacements
+        self,
+        labels: Labels,
+        handlers: Mapping[str, Handler],
+        backlog: SchedulerBacklog,
+        replacements: Replacements,
+        cap: SlotCap | None,
     ) -> None:
+        self._cap = cap
         self._replacements = replacements
         self.expected: Mapping[HandlerKind, int] = {}
         self.revision = 0
@@ -91,6 +105,8 @@ class CapacityView:
             concurrency_limits.append((handler_kind, _adaptive(queue.limit, Bottleneck.SERVICE)))
         if queue is not None and queue.programs_max != UNLIMITED:
             concurrency_limits.append((handler_kind, _adaptive(queue.programs_max, queue.programs_bottleneck)))
+        if self._cap is not None:
+            concurrency_limits.append((ALL_POOLS, Obstacle(ObstacleKind.SLOT_CAP, self._cap.slots)))
         rate = backlog.rates.get(handler)
         batch = backlog.batching(handler)
         return Profile(
@@ -165,7 +181,10 @@ class CapacityView:
         for name, rate in backlog.rates.items():
             if (usage := backlog.usage_by_handler.get(name)) is not None:
                 tokens[name] = int(usage.tokens + rate * HORIZON_S)
-        return Snapshot(pools, backlog.loads.copy(), queued, isolated, tokens, is_accepting, self.revision, gathering)
+        loads = backlog.loads.copy()
+        if self._cap is not None:
+            loads[ALL_POOLS] = self._cap.load()
+        return Snapshot(pools, loads, queued, isolated, tokens, is_accepting, self.revision, gathering)
 
     def token_wait_s(self) -> float:
         """Return the time until a rate limit next allows a task to be admitted or started."""
@@ -185,6 +204,7 @@ class CapacityView:
         backlog = self._backlog
         for each in backlog.pools.values():
             each.outside.clear()
+        cap_free = UNLIMITED if self._cap is None else self._cap.free()
         for (handler, kind), waiting_outside in self.expected.items():
             queue, pool = backlog.locate(handler, self._labels.queue_kind(handler, kind))
             if queue is None or pool is None:
@@ -192,7 +212,7 @@ class CapacityView:
             usage = backlog.usage_by_handler[handler]
             tokens = UNLIMITED if usage.rate is None else int(usage.tokens)
             # This many of the tasks could start now, as far as their concurrency and rate limits are concerned.
-            runnable = min(waiting_outside, usage.free(queue), backlog.lane_free(queue.lane), tokens)
+            runnable = min(waiting_outside, usage.free(queue), backlog.lane_free(queue.lane), tokens, cap_free)
             if runnable > 0:
                 outside = pool.outside.setdefault(queue.lane, OutsideBacklog())
                 outside.runnable += runnable
@@ -257,6 +277,8 @@ class CapacityView:
                 pools[pool] = state._replace(slots=pool.slots + pool.spares, is_starting=False)
         # Ignore the running short tasks. Their usage is in the entries of `loads` whose key is a pool.
         loads = {key: load for key, load in snapshot.loads.items() if key not in pools}
+        if ALL_POOLS in loads:
+            loads[ALL_POOLS] = max(0, loads[ALL_POOLS] - sum(snapshot.loads.get(pool, 0) for pool in pools))
         # Assume that at least one token is available, unless the rate is 0.
         rates = self._backlog.rates
         tokens = {name: max(count, int(rates[name] > 0)) for name, count in snapshot.tokens.items()}

@@ -14,6 +14,7 @@ A task passes through the scheduler in four steps:
 
 - `SchedulerBacklog` holds the queued tasks and enforces the limits.
 - `Sender` chooses the next batch for each free slot.
+- `SlotCap` counts the running tasks of all pools, if the executor has a cap on them.
 - `OverrunWatch` looks for running tasks that take too long.
 - `ProgramWatch` limits the handlers whose tasks start expensive programs.
 - `PoolUpkeep` decides how many runners and slots each pool has, and starts or resizes runners to match.
@@ -45,6 +46,7 @@ from quorate.executor.scheduling.pools.upkeep import PoolUpkeep
 from quorate.executor.scheduling.program_watch import ProgramWatch
 from quorate.executor.scheduling.run_tally import RunTally
 from quorate.executor.scheduling.sender import Sender
+from quorate.executor.scheduling.slot_cap import SlotCap
 from quorate.executor.scheduling.views import lane_slots, lane_statistics, rooms, runner_statistics
 from quorate.executor.values.stats import LaneStatistics, MemoryUse, RunnerStatistics
 from quorate.executor.values.task import Form, Label, Lane, Limits, Reason, Sample, Task
@@ -65,6 +67,7 @@ class Scheduler:
     Args:
         handlers: The executor's live mapping of declarations.
         workers: Number of long tasks that may run concurrently in processes.
+        slots: Maximum number of tasks that run concurrently in all pools together, or `None`.
         source: The first source, whose runners start before any task arrives. Use `add` for others.
         uses_admission: Whether the caller offers only as many tasks as can start (admission control).
         gather_gap_s: See `HandlerQueue`.
@@ -77,6 +80,7 @@ class Scheduler:
         handlers: Mapping[str, Handler],
         workers: int,
         cores: int,
+        slots: int | None = None,
         limits: Limits | None = None,
         source: Source = PLAIN,
         uses_admission: bool = False,
@@ -94,11 +98,12 @@ class Scheduler:
         self.tally = RunTally()
         self._sender = Sender(labels, self.backlog, self.tally, self._instructions)
         self._sender.uses_admission = uses_admission
-        self.view = CapacityView(labels, handlers, self.backlog, self._upkeep.replacements)
         self._overrun_watch = OverrunWatch(labels, handlers, self._log, self._instructions)
         self._program_watch = ProgramWatch(self.backlog, self._upkeep.pressure, self._log, cores=cores)
         self._runners: dict[int, tuple[Pool, RunnerLoad]] = {}  # each runner's pool and record, by runner ID
         self.waiting_tasks: dict[tuple[int, int], int] = {}  # by runner and number, the `seq` of those in `set_waiting`
+        self._cap = None if slots is None else SlotCap(slots, self._runners, self.waiting_tasks)
+        self.view = CapacityView(labels, handlers, self.backlog, self._upkeep.replacements, self._cap)
         self._changed_labels: dict[tuple[str, str], Label] = {}  # for `label_changes`, by handler and kind
         self._needs_staffing = True  # whether runners may have to be started or resized (`_staff_pools`)
         self._lane_slots: Mapping[Lane, int] | None = None  # computed on demand, and kept until `_pools_changed`
@@ -378,6 +383,8 @@ class Scheduler:
             if batch is not None and pool.lend(batch, waits=waits):
                 self.backlog.update_loads(pool, batch)
                 self._needs_staffing = True
+            elif waits and self._cap is not None:  # the pool lends no more slots, but other pools gain capacity
+                self.view.revision += 1
 
     # Labels, limits, gauges, time.
 
@@ -448,12 +455,19 @@ class Scheduler:
             # `start_s` is when the backoff after a runner's failed start ends.
             if self._needs_staffing or self.backlog.needs_runners or now >= self._upkeep.start_s:
                 self._staff_pools(now)
-            for pool in self.pools.values() if self.backlog.waiting() else ():
-                if pool.runners and pool.has_queued:
-                    self._sender.fill(pool, now)
+            if self.backlog.waiting():
+                self._fill_pools(now)
         out = self._instructions.copy()
         self._instructions.clear()
         return out
+
+    def _fill_pools(self, now: float) -> None:
+        pools = [pool for pool in self.pools.values() if pool.runners and pool.has_queued]
+        if self._cap is None:
+            for pool in pools:
+                self._sender.fill(pool, now)
+        else:
+            self._sender.fill_capped(pools, self._cap.free(), now)
 
     def _staff_pools(self, now: float) -> None:
         """Start and resize runners to match the size of each pool, and add the new runners to `_runners`."""

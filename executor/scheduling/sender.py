@@ -13,11 +13,13 @@ Tasks are *brief* if several of them fit into a batch of about 2 ms. When no slo
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.capacity.snapshot import short_load
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.lanes.fair_heap import LEVEL, QUEUE, QUEUED_AT_S, QueueKey
-from quorate.executor.scheduling.lanes.handler_queue import HandlerQueue
+from quorate.executor.scheduling.lanes.handler_queue import UNLIMITED, HandlerQueue
 from quorate.executor.scheduling.lanes.lane_queue import LaneQueue
 from quorate.executor.scheduling.pools.instructions import Instruction, Renice, Send
 from quorate.executor.scheduling.pools.pool import Pool
@@ -48,28 +50,65 @@ class Sender:
 
     def fill(self, pool: Pool, now: float) -> None:
         """Send batches until the pool has no capacity or no eligible task."""
-        while True:
-            if pool.free > 0 and pool.has_free_slot():  # the pool is below its limit, and a ready runner has a slot
-                key = self._next(pool, now)
-                if key is None:
-                    return
-                is_long = key[QUEUE].lane.is_long
-                runner = pool.pick_runner(is_long=is_long)
-                assert runner is not None, "a pool with a free slot has a runner for it"
-                if is_long and pool.form.is_single and not runner.is_reniced:
-                    # A process that runs long tasks gets a lower CPU priority.
-                    runner.is_reniced = True
-                    self._out.append(Renice(runner=runner.number))
-                self._send(pool, runner, key[QUEUE], pool.free, now)
-            else:
-                # No slot is free, so try to send a brief batch ahead.
-                runner = pool.pick_runner_to_send_ahead()
-                if runner is None or (self.uses_admission and self._needs_free_slot(pool, now)):
-                    return
-                key = self._next_brief(pool, now)
-                if key is None:
-                    return
-                self._send(pool, runner, key[QUEUE], pool.slots, now)
+        while _has_free_slot(pool):
+            key = self._next(pool, now)
+            if key is None:
+                return
+            self._start(pool, key[QUEUE], now, UNLIMITED)
+        while self._send_ahead(pool, now, UNLIMITED):
+            pass
+
+    def fill_capped(self, pools: Sequence[Pool], free: int, now: float) -> None:
+        """Fill all pools, but start at most `free` more tasks (see `slot_cap.py`). The most urgent task goes first."""
+        while (first := self._first_of_pools(pools, now, is_last_slot=free <= 1)) is not None:
+            pool, queue = first
+            if free > 0:
+                sent = self._start(pool, queue, now, free)
+                free -= 1 if pool.form.is_single else sent
+            elif queue.lane.is_long or queue.is_unknown or not self._send_ahead(pool, now, 0):
+                return  # sending other batches ahead would keep every slot busy, and starve this task
+        for pool in pools:
+            while not _has_free_slot(pool) and (sent := self._send_ahead(pool, now, free)):
+                free -= 0 if pool.form.is_single else sent
+
+    def _first_of_pools(
+        self, pools: Sequence[Pool], now: float, *, is_last_slot: bool
+    ) -> tuple[Pool, HandlerQueue] | None:
+        """Return the pool and queue of the most urgent task that only the cap could keep from starting."""
+        candidates: list[tuple[Pool, QueueKey]] = []
+        for pool in pools:
+            if _has_free_slot(pool) and (key := self._next(pool, now)) is not None:
+                candidates.append((pool, key))
+                # The cap has no reserve, so a long task must not take its last slot from an older short one.
+                if is_last_slot and key[QUEUE].lane.is_long and (short := self._best_short(pool, now)) is not None:
+                    candidates.append((pool, short))
+        if not candidates:
+            return None
+        pool, key = min(
+            candidates, key=lambda each: (each[1][LEVEL], each[1][QUEUED_AT_S], each[1][QUEUE].lane.is_long)
+        )
+        return pool, key[QUEUE]
+
+    def _start(self, pool: Pool, queue: HandlerQueue, now: float, free: int) -> int:
+        """Send a batch to a free slot, and return its number of tasks. `free` is what the executor's cap allows."""
+        is_long = queue.lane.is_long
+        runner = pool.pick_runner(is_long=is_long)
+        assert runner is not None, "a pool with a free slot has a runner for it"
+        if is_long and pool.form.is_single and not runner.is_reniced:
+            # A process that runs long tasks gets a lower CPU priority.
+            runner.is_reniced = True
+            self._out.append(Renice(runner=runner.number))
+        return self._send(pool, runner, queue, now, slots=min(pool.free, free), free=free)
+
+    def _send_ahead(self, pool: Pool, now: float, free: int) -> int:
+        """Queue a brief batch behind another if possible, and return its number of tasks, or 0."""
+        if free <= 0 and not pool.form.is_single:  # an idle thread or an event loop would start it immediately
+            return 0
+        runner = pool.pick_runner_to_send_ahead()
+        if runner is None or (self.uses_admission and self._needs_free_slot(pool, now)):
+            return 0
+        key = self._next_brief(pool, now)
+        return 0 if key is None else self._send(pool, runner, key[QUEUE], now, slots=pool.slots, free=free)
 
     def _next(self, pool: Pool, now: float) -> QueueKey | None:
         """Return the key of the queue that gets the pool's next free slot."""
@@ -123,8 +162,11 @@ class Sender:
             return None
         return best
 
-    def _send(self, pool: Pool, runner: RunnerLoad, queue: HandlerQueue, slots: int, now: float) -> None:
-        """Take a batch from the queue and send it. Brief tasks are divided evenly among `slots` slots."""
+    def _send(self, pool: Pool, runner: RunnerLoad, queue: HandlerQueue, now: float, *, slots: int, free: int) -> int:
+        """Take a batch from the queue, send it, and return its number of tasks.
+
+        Brief tasks are divided evenly among `slots` slots. At most `free` of them may run concurrently.
+        """
         lane = pool.lanes[queue.lane]
         is_long, is_unknown = queue.lane.is_long, queue.is_unknown
         mean_s = self._labels.mean_s(queue.handler, queue.kind)
@@ -144,6 +186,8 @@ class Sender:
                 # A `PROCESS` runner counts a whole batch as one.
                 allowed_by_limits = min(usage.free(queue), self._backlog.lane_free(queue.lane))
                 tasks_max = max(1, min(tasks_max, allowed_by_limits))
+            if not pool.form.is_single:
+                tasks_max = min(tasks_max, free)
         if usage.rate is not None:  # each task needs a token of the rate limit
             tasks_max = max(1, min(tasks_max, int(usage.tokens)))
 
@@ -171,6 +215,7 @@ class Sender:
         self._tally.sent(queue.handler, len(tasks), now - stored_s if stored_s else None)
         lane.charge(queue.handler, estimate_s)
         self._out.append(Send(runner=runner.number, first=batch.first, tasks=tasks))
+        return len(tasks)
 
     # Finished tasks.
 
@@ -188,6 +233,11 @@ class Sender:
                 runner.batches[0].started_at_s = now  # the batch that was sent ahead starts now
         self._backlog.update_loads(pool, batch)
         self._backlog.tasks_ended(batch, tasks, now, is_over=is_over)
+
+
+def _has_free_slot(pool: Pool) -> bool:
+    """Return whether the pool is below its limit, and a ready runner has a slot."""
+    return pool.free > 0 and pool.has_free_slot()
 
 
 def _more_urgent(one: QueueKey | None, other: QueueKey | None) -> QueueKey | None:

@@ -133,6 +133,7 @@ class ObstacleKind(StrEnum):
         RATE_LIMIT: The handler's entry in `Limits.rates`.
         OUTAGE: All recent calls of a batch handler have failed, so it is called at a low rate.
         SLOTS: No worker slot is free. The detail is the lane.
+        SLOT_CAP: The executor's `slots` argument, which caps the tasks of all handlers together.
     """
 
     NOT_LOADED = "not-loaded"
@@ -149,6 +150,7 @@ class ObstacleKind(StrEnum):
     RATE_LIMIT = "rate-limit"
     OUTAGE = "outage"
     SLOTS = "slots"
+    SLOT_CAP = "slot-cap"
 
 
 class Obstacle(NamedTuple):

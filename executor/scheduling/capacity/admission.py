@@ -11,6 +11,7 @@ of `scheduling/sender.py`:
 - Long tasks may use at most `long_slots` slots. The rest are short-only slots.
 - An *unknown* task, whose handler has not been measured enough, is treated like a long one. However, a few of them may
   run in the short-only slots.
+- The executor's `slots`, if set, caps the load of all pools together.
 
 Occupancy is counted in integers, as *load*. A long or unknown task has a load of one `SLOT`, and a short task has a
 fraction of that. For example, a pool with 4 slots that runs 3 long tasks has one `SLOT` free. That is room for 6 short
@@ -26,7 +27,15 @@ from operator import attrgetter
 
 from quorate.executor.handlers.guarantee import check_name
 from quorate.executor.scheduling.capacity.demand import QUEUE_TASKS_MAX
-from quorate.executor.scheduling.capacity.snapshot import SLOT, HandlerKind, PoolState, Profile, Snapshot, short_load
+from quorate.executor.scheduling.capacity.snapshot import (
+    ALL_POOLS,
+    SLOT,
+    HandlerKind,
+    PoolState,
+    Profile,
+    Snapshot,
+    short_load,
+)
 from quorate.executor.values.stats import Obstacle, ObstacleKind
 
 SHORT_GUESS_S, LONG_GUESS_S = 0.01, 1.0  # run times that are assumed for unmeasured handlers
@@ -77,6 +86,7 @@ class Capacity:
         self._tokens_used: dict[str, int] = {}  # by handler: the tokens of its rate limit that they will use
         self._batched_tasks: dict[HandlerKind, int] = {}  # their number, for each batch handler
         self._pending_shared_long = 0  # long tasks in the pools that share one limit on long tasks
+        self._pending_short_load = 0
 
     def room(self, handler: str, kind: str = "") -> int:
         """Return how many more tasks of a handler and kind could start now, or within about 25 ms of work.
@@ -124,12 +134,16 @@ class Capacity:
             return None
         if failure := self._check_pool(handler, kind).failure:
             return Obstacle(ObstacleKind.FAILING_WORKERS, detail=failure)
-        reached = [limit for key, limit in profile.limits if self._free_load(key, limit) <= 0]
+        reached = [
+            limit for key, limit in profile.limits if key != ALL_POOLS and self._free_load(profile, key, limit) <= 0
+        ]
         if reached:
             return min(reached, key=attrgetter("limit"))._replace(note=profile.note)
         if profile.burst is not None and self._free_tokens(handler, profile.burst) <= 0:
             return profile.rate
         note = ISOLATED if profile.handler_kind in snapshot.isolated else profile.note
+        if (cap := self._reached_cap(profile)) is not None:
+            return cap._replace(note=note)
         return Obstacle(ObstacleKind.SLOTS, detail=profile.lane.value, note=note)
 
     def isolated(self) -> Mapping[tuple[str, str], int]:
@@ -149,7 +163,9 @@ class Capacity:
             kind: Kind of the tasks.
         """
         profile = self._profile(handler, kind)
-        return not self._snapshot.is_accepting or (not profile.blocker and self._slot_room(profile, None) <= 0)
+        if not self._snapshot.is_accepting:
+            return True
+        return not profile.blocker and (self._slot_room(profile, None) <= 0 or self._reached_cap(profile) is not None)
 
     def is_stocked(self, handler: str, kind: str = "") -> bool:
         """Return whether more than half of the short tasks that may wait behind the running ones are there.
@@ -356,13 +372,28 @@ class Capacity:
     def _within_limits(self, profile: Profile, load: int, count: int) -> int:
         """Return how many of `count` tasks the concurrency and rate limits allow."""
         for key, limit in profile.limits:
-            count = min(count, -(-self._free_load(key, limit) // load))  # rounded up
+            count = min(count, -(-self._free_load(profile, key, limit) // load))  # rounded up
         if profile.burst is not None:
             count = min(count, self._free_tokens(profile.handler_kind[0], profile.burst))
         return max(0, count)
 
-    def _free_load(self, key: Hashable, limit: Obstacle) -> int:
-        return int(limit.limit) * SLOT - self._current_load(key)
+    def _free_load(self, profile: Profile, key: Hashable, limit: Obstacle) -> int:
+        """Return the load that one of the profile's limits still allows."""
+        free = int(limit.limit) * SLOT - self._current_load(key)
+        if free <= 0 and key == ALL_POOLS and (profile.lane.is_long or profile.is_unknown):
+            # As in `_long_room`, a flood of short tasks still lets a pool run one task that may be long.
+            pool, snapshot = self._pool(profile), self._snapshot
+            if not (pool.long if profile.lane.is_long else pool.unknown):
+                running_short_load = sum(snapshot.loads.get(each, 0) for each in snapshot.pools)
+                return min(SLOT, free + running_short_load + self._pending_short_load)
+        return free
+
+    def _reached_cap(self, profile: Profile) -> Obstacle | None:
+        """Return the executor's cap if it allows no more such tasks."""
+        for key, limit in profile.limits:
+            if key == ALL_POOLS and self._free_load(profile, key, limit) <= 0:
+                return limit
+        return None
 
     def _free_tokens(self, handler: str, burst: int) -> int:
         """Return the tokens in a rate limit's bucket. One that the snapshot does not list is full."""
@@ -378,7 +409,7 @@ class Capacity:
             load, pool = _task_load(profile), self._pool(profile)
             runs = self._count_calls(profile, count) if profile.batch_size else count
             runnable = self._within_limits(profile, load, runs)
-            for key in (handler, profile.handler_kind, (profile.lane,)):
+            for key in (handler, profile.handler_kind, (profile.lane,), ALL_POOLS):
                 self._added_loads[key] = self._added_loads.get(key, 0) + runnable * load
             self._tokens_used[handler] = self._tokens_used.get(handler, 0) + runnable
             pool.queued += runnable
@@ -389,6 +420,7 @@ class Capacity:
                 pool.unknown += runnable
             else:
                 pool.short_load += runnable * load
+                self._pending_short_load += runnable * load
 
 
 def _task_load(profile: Profile) -> int:

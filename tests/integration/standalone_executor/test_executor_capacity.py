@@ -27,6 +27,15 @@ def nothing(): pass
 def block(path):
     while not os.path.exists(path): time.sleep(0.005)
 
+@handler
+def meet(folder, count):
+    # Waits until `count` tasks have started, and returns when this one ran.
+    start = time.monotonic()
+    open(os.path.join(folder, str(start)), "w").close()
+    while len(os.listdir(folder)) < count: time.sleep(0.05)
+    time.sleep(1)
+    return [start, time.monotonic()]
+
 @handler(lane="io-long", threads=True)
 def block_thread(path):
     while not os.path.exists(path): time.sleep(0.05)
@@ -49,13 +58,13 @@ def limited():
 class Feeder:
     """Keeps a backlog, and offers from it only after the executor has called back."""
 
-    def __init__(self, module: str) -> None:
+    def __init__(self, module: str, slots: int | None = None) -> None:
         self.backlog: Counter[str] = Counter()
         self.offered: Counter[str] = Counter()
         self.arguments: dict[str, tuple[object, ...]] = {}
         self.outcomes: list[Outcome] = []
         self._woken = threading.Event()
-        self.executor = Executor([module], workers=1, on_outcomes=self._take, on_capacity=self._woken.set)
+        self.executor = Executor([module], workers=1, slots=slots, on_outcomes=self._take, on_capacity=self._woken.set)
 
     def _take(self, outcomes: list[Outcome]) -> None:
         self.outcomes += outcomes
@@ -91,10 +100,10 @@ class Feeder:
 
 
 @pytest.fixture
-def feeder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Feeder]:
+def feeder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> Iterator[Feeder]:
     (tmp_path / "fed_handlers.py").write_text(HANDLERS)
     monkeypatch.syspath_prepend(tmp_path)
-    made = Feeder("fed_handlers")
+    made = Feeder("fed_handlers", slots=getattr(request, "param", None))
     made.executor.start()
     yield made
     made.executor.stop(0.0)
@@ -117,6 +126,15 @@ def test_pools_start_and_grow_for_expected_tasks(feeder: Feeder, tmp_path: Path,
     feeder.feed_until(lambda: not feeder.backlog[handler])
     (tmp_path / "go").touch()
     feeder.finish(count)
+
+
+@pytest.mark.parametrize("feeder", [4], indirect=True)
+def test_a_new_blocking_handler_reaches_the_cap_and_never_exceeds_it(feeder: Feeder, tmp_path: Path) -> None:
+    (started := tmp_path / "started").mkdir()
+    feeder.add("meet", 9, str(started), 4)
+    feeder.feed_until(lambda: len(feeder.outcomes) == 9)
+    runs = [decode_value(outcome.result) for outcome in feeder.outcomes if outcome.result is not None]
+    assert max(sum(start <= at_s < end for start, end in runs) for at_s, _ in runs) == 4
 
 
 def test_a_new_handler_that_blocks_moves_to_threads_and_ramps_up(feeder: Feeder) -> None:

@@ -89,6 +89,8 @@ class Workers(Hold):
                 return Reason(Cause.OUTAGE, text)
             case ObstacleKind.SLOTS:
                 return Reason(Cause.BUSY, f"waiting for a free worker in lane {detail}")
+            case ObstacleKind.SLOT_CAP:
+                return Reason(Cause.BUSY, f"waiting for a free slot: {name} is at its limit of {limit:,} (`--slots`)")
             case _:
                 assert_never(kind)
 

@@ -27,12 +27,14 @@ class Desk:
     """A scheduler, and a shell that starts every runner at once and remembers what each was sent. `importing`: the runners of these forms
     are started, and not ready."""
 
-    def __init__(self, *handlers: Handler, workers: int = 2, uses_admission: bool = False) -> None:
+    def __init__(
+        self, *handlers: Handler, workers: int = 2, uses_admission: bool = False, slots: int | None = None
+    ) -> None:
         self.now = 0.0
         self.handlers = {handler.name: handler for handler in handlers}
         self.labels = Labels(self.handlers)
         self.core = Scheduler(
-            self.labels, handlers=self.handlers, workers=workers, cores=2, uses_admission=uses_admission
+            self.labels, handlers=self.handlers, workers=workers, cores=2, slots=slots, uses_admission=uses_admission
         )
         self.sent: dict[int, list[Send]] = {}
         self.told: list[Instruction] = []
