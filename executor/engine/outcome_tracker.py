@@ -449,4 +449,6 @@ def _outcome_from_row(task: Task, row: ResultRow) -> Outcome:
     _, status, result, error, trace, sample, output, fault = row
     wall_s, cpu_s = sample[:2] if sample else (0.0, 0.0)
     fault = fault and Fault(*fault)
+    if status == Status.RETURNED:
+        error = error or None
     return Outcome(task.seq, task.key, Status(status), result, error, trace, wall_s, cpu_s, output, fault)

@@ -252,7 +252,8 @@ class Outcome(NamedTuple):
         key: The task's key.
         status: How the run ended.
         result: The encoded return value for `decode_value`, or `None` if there is none.
-        error: The error message, in the form `Type: message` for an exception.
+        error: The error message, in the form `Type: message` for an exception. With `Status.RETURNED`, it is set only
+            if the worker was unable to start the task, for example because its API token was refused.
         traceback: The formatted traceback, if the handler raised an exception.
         wall_s: Elapsed seconds, or 0.0 if the run was not measured.
         cpu_s: CPU seconds, or 0.0 if the run was not measured.

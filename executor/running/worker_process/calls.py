@@ -77,7 +77,7 @@ class UnknownHandler(InvalidCall):
 
 
 class TaskHandedBack(InvalidCall):
-    """The task did not start, and is queued again without using an attempt."""
+    """The task did not start, and is queued again without using an attempt. The message is its outcome's error."""
 
 
 class LeaseNotHeld(TaskHandedBack):
@@ -302,8 +302,10 @@ def describe_failure(
     `why` is the interrupt with which the worker stopped the task, if any.
     """
     match error:
+        case LeaseNotHeld():  # a reason would mean that the worker cannot run its tasks
+            return Status.RETURNED, "", None, None
         case TaskHandedBack():
-            return Status.RETURNED, str(error), None, None
+            return Status.RETURNED, _error_text(str(error)) or "the handler gave no reason", None, None
         case TaskExpired():
             return Status.EXPIRED, str(error), None, None
         case TaskWithdrawn():

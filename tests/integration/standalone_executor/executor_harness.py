@@ -52,6 +52,11 @@ def pid(): return os.getpid()
 def fail(): raise ValueError("broken on purpose")
 
 @handler
+def hand_back(why):
+    from quorate.executor.internal_api import TaskHandedBack
+    raise TaskHandedBack(why)
+
+@handler
 def leave(): sys.exit(3)
 
 @handler

@@ -63,8 +63,14 @@ def test_a_task_whose_lease_is_not_held_is_returned(make_harness: Make, handler:
     assert one.run(handler, *arguments, lease=LEASE).status is Status.RETURNED
     hold(one)
     assert one.value(handler, *arguments, lease=LEASE) == 3
-    assert one.run(handler, *arguments, lease=LEASE + 1).status is Status.RETURNED
+    returned = one.run(handler, *arguments, lease=LEASE + 1)
+    assert (returned.status, returned.error) == (Status.RETURNED, None)
     assert one.value(handler, *arguments) == 3
+
+
+def test_a_task_that_is_handed_back_has_the_reason(make_harness: Make) -> None:
+    returned = make_harness().run("hand_back", "the token was refused")
+    assert (returned.status, returned.error) == (Status.RETURNED, "the token was refused")
 
 
 def test_replacement_workers_know_the_lease(make_harness: Make) -> None:
