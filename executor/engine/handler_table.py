@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from heapq import nsmallest
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import check_name
@@ -77,9 +78,9 @@ class HandlerTable:
         if len(accepted) == len(tasks):
             return accepted, []
         refused: list[Refusal] = []
+        names = ", ".join(nsmallest(NAMES_SHOWN_MAX, handlers))
         for task in tasks:
             if task.handler not in handlers:
-                names = ", ".join(sorted(handlers)[:NAMES_SHOWN_MAX])
                 text = f"no handler is named {task.handler!r}; known handlers: {names}"
                 refused.append((task, Status.UNKNOWN_HANDLER, text))
             elif len(task.arguments) > PAYLOAD_BYTES_MAX:

@@ -90,7 +90,7 @@ class MessageDispatch:
             case WorkerReady(handlers=handlers):
                 self._sources.loaded(runner.source, handlers, now)
                 runner.is_ready, runner.untried_since_s = True, now
-                self._scheduler.ready(runner_number, now)
+                self._scheduler.ready(runner_number, now, are_queues_assigned=True)
             case WorkerFailed(why=why):
                 runner.refusal = why
             case _:

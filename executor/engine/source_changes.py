@@ -58,7 +58,6 @@ class SourceChanges:
         self._outcomes = outcomes
         self._guarantee = guarantee
         self._is_up = is_up
-        self._unproven: frozenset[str] = frozenset()  # handlers that have yet to succeed in a new version
         # For each starting version, the workers that could not start before it either, and so cause no rollback.
         self._starting: dict[Source, set[str]] = {}
         self._removed: set[str] = set()  # names of removed handlers
@@ -93,6 +92,8 @@ class SourceChanges:
 
     def loaded(self, source: Source, declared: Sequence[Handler], now: float) -> None:
         """Record that a runner has loaded a source. Reject it if a handler cannot meet the default guarantee."""
+        if self._versions.has_loaded(source, declared):
+            return
         try:
             if self._is_up():  # the initial handlers are validated by the program that starts the executor
                 for handler in declared:
@@ -131,8 +132,10 @@ class SourceChanges:
             self._versions.ran(source, succeeded, failed)
         self._versions.tick(now)
         self._outcomes.needs_successes = self._versions.needs_successes
-        if self._versions.obsolete or self._versions.unproven() != self._unproven:
+        if self._versions.obsolete:  # a trial has ended
             self._synchronize(now)
+        while self._versions.proven:
+            self._scheduler.proven(self._versions.proven.pop(), now)
 
     def statistics(self) -> list[SourceStatistics]:
         """Return the status of every source, with the errors of its workers that cannot start."""
@@ -179,8 +182,8 @@ class SourceChanges:
         self._removed.update(newly_removed)
         self._removed -= self._table.handlers_and_checks.keys()  # a handler that was removed earlier may be back
 
-        self._unproven = self._versions.unproven()
-        self._scheduler.reassign_queues(now, self._unproven)
+        self._versions.proven.clear()
+        self._scheduler.reassign_queues(now, self._versions.unproven())
         self._end_orphaned_tasks(now)
 
         obsolete, self._versions.obsolete = self._versions.obsolete, []

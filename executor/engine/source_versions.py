@@ -85,6 +85,7 @@ class _SourceEntry:
     current: Source
     state: SourceState = SourceState.LOADING
     declared: tuple[Handler, ...] = ()
+    reported: tuple[Source, Sequence[Handler]] | None = None  # the arguments of the last `loaded` that took effect
     why: str = ""
     rejection: str = ""  # why the newest version was rejected or rolled back
     newest: str = ""  # empty until a second version is added
@@ -105,12 +106,14 @@ class SourceVersions:
     Attributes:
         errors: New error messages, for the caller to log.
         obsolete: Versions that are no longer used, whose runners the caller must drain.
+        proven: Handlers that have left `unproven` by succeeding, for the caller to take.
         failing: Number of consecutive failed runs, by handler.
     """
 
     def __init__(self, first: Source) -> None:
         self.errors: list[str] = []
         self.obsolete: list[Source] = []
+        self.proven: list[str] = []
         self.failing: dict[str, int] = {}
         self._entries = {first.name: _SourceEntry(current=first)}
 
@@ -182,6 +185,7 @@ class SourceVersions:
         entry = self._entries.get(source.name)
         if entry is None or source not in (entry.current, entry.incoming):
             return  # the version is obsolete
+        entry.reported = source, declared
         handlers = tuple(replace(handler, source=source) for handler in declared)
         if source == entry.incoming or entry.state in (SourceState.LOADING, SourceState.FAILED):
             entry.is_starting = is_starting
@@ -191,6 +195,13 @@ class SourceVersions:
             entry.declared = handlers
             if entry.state is not SourceState.ON_TRIAL:
                 entry.state = SourceState.READY
+
+    def has_loaded(self, source: Source, declared: Sequence[Handler]) -> bool:
+        """Return whether these are the declarations in use for the source, so that `loaded` would change nothing."""
+        entry = self._entries.get(source.name)
+        if entry is None or entry.state not in (SourceState.READY, SourceState.ON_TRIAL):
+            return False
+        return source == entry.current and entry.reported == (source, declared)
 
     def started(self, source: Source, now: float, error: str = "") -> None:
         """Record that the workers of a starting version have started, or roll it back because of their `error`."""
@@ -228,6 +239,8 @@ class SourceVersions:
             self.failing.pop(name, None)
             if name in entry.unproven:
                 entry.unproven.discard(name)
+                if not any(name in other.unproven for other in self._entries.values()):
+                    self.proven.append(name)
                 if not (entry.unproven or entry.is_starting):
                     self._end_trial(entry)
         for name in failed:

@@ -22,7 +22,7 @@ must identify those handlers.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
 from quorate.executor.errors import FrameError
@@ -74,7 +74,7 @@ class Source:
 
     name: str
     kind: Kind = Kind.PYTHON
-    parts: tuple[str, ...] = ()
+    parts: tuple[str, ...] = field(default=(), hash=False)  # remote workers have one for each handler
     version: str = "1"
     options: tuple[tuple[str, str], ...] = ()
     form: Form | None = None

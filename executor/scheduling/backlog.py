@@ -83,9 +83,10 @@ class SchedulerBacklog:
         self.outages = Outages()
         self.gather_gap_s = math.inf
         self.needs_runners = False
-        self.unproven: Collection[str] = ()
+        self.unproven: set[str] = set()
         self._labels = labels
         self._handlers = handlers
+        self._declared_rates = _declared_rates(handlers)
         self._queues: dict[tuple[str, str, bool], HandlerQueue] = {}  # by handler, kind and `alone`
         self._pool_of: dict[HandlerQueue, Pool] = {}
         # These two dicts serve as ordered sets. They are cleaned up lazily, so they may also hold stale entries.
@@ -320,9 +321,13 @@ class SchedulerBacklog:
                     self._count_arrivals(queue, queue.queued)
             self.update_known(queue, now)
 
+    def read_declared_limits(self, now: float) -> None:
+        """Apply the limits that the handlers declare, after handler code was added or removed."""
+        self._declared_rates = _declared_rates(self._handlers)
+        self.set_limits(self.limits, now)
+
     def relabel_all(self, now: float) -> None:
         """Relabel all queues after handler code was added or removed, or a runner became ready."""
-        self.set_limits(self.limits, now)  # a new version of a handler may declare other limits
         for handler in self.usage_by_handler:
             self.relabel(handler, "", now)
 
@@ -352,9 +357,8 @@ class SchedulerBacklog:
     def set_limits(self, limits: Limits, now: float) -> None:
         """Apply new limits from the operator. Where a handler also declares a limit, the lower one applies."""
         self.limits = limits
-        declared = {name: each.max_rate for name, each in self._handlers.items() if each.max_rate is not None}
-        rates: dict[str, float] = {}
-        for source in (declared, limits.rates or {}, self.outages.rates(now)):
+        rates = self._declared_rates.copy()
+        for source in (limits.rates or {}, self.outages.rates(now)):
             rates |= {name: min(rate, rates.get(name, rate)) for name, rate in source.items()}
         self.rates = rates
         for usage in self.usage_by_handler.values():
@@ -374,12 +378,16 @@ class SchedulerBacklog:
 
     def refill_tokens(self, now: float) -> None:
         """Refill the token buckets of rate-limited handlers, and unblock their queues."""
-        for name in self.rates:
-            usage = self.usage_by_handler.get(name)
-            if usage is not None:
-                usage.fill(now)
-                if usage.has_blocked_queue:
-                    self.unblock_queues(usage, now)
+        for usage, _ in self.rate_limited():
+            usage.fill(now)
+            if usage.has_blocked_queue:
+                self.unblock_queues(usage, now)
+
+    def rate_limited(self) -> list[tuple[HandlerUse, float]]:
+        """Return the usage and the rate of each handler that has both a queue and a rate limit."""
+        rates, usages = self.rates, self.usage_by_handler
+        names = rates if len(rates) <= len(usages) else usages  # either can have thousands
+        return [(usages[name], rates[name]) for name in names if name in rates and name in usages]
 
     def _apply_limits(self, usage: HandlerUse) -> None:
         handler = self._handlers.get(usage.name)
@@ -475,6 +483,10 @@ class SchedulerBacklog:
 
     def _lane(self, queue: HandlerQueue) -> LaneQueue:
         return self._pool_of[queue].lanes[queue.lane]
+
+
+def _declared_rates(handlers: Mapping[str, Handler]) -> dict[str, float]:
+    return {name: each.max_rate for name, each in handlers.items() if each.max_rate is not None}
 
 
 def _should_stay(current: Pool, target: Pool) -> bool:

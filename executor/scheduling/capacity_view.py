@@ -154,7 +154,7 @@ class CapacityView:
         return self._idle_states.get(pool) or self._idle_states.setdefault(pool, _pool_state(pool))
 
     def snapshot(self, *, is_accepting: bool) -> Snapshot:
-        """Return the current state. The cost grows only with the handlers that have tasks or a rate limit."""
+        """Return the current state. The cost grows only with the handlers that have had tasks recently."""
         backlog = self._backlog
         pools: dict[Hashable, PoolState] = {
             pool: self._state(pool) for pool in backlog.pools.values() if pool.is_wanted or pool.runners
@@ -178,9 +178,8 @@ class CapacityView:
         # A rate limit is a token bucket, with one token per start. `Capacity` admits tasks that can start within
         # `HORIZON_S`, so include the tokens that arrive by then.
         tokens = {}
-        for name, rate in backlog.rates.items():
-            if (usage := backlog.usage_by_handler.get(name)) is not None:
-                tokens[name] = int(usage.tokens + rate * HORIZON_S)
+        for usage, rate in backlog.rate_limited() if backlog.rates else ():
+            tokens[usage.name] = int(usage.tokens + rate * HORIZON_S)
         loads = backlog.loads.copy()
         if self._cap is not None:
             loads[ALL_POOLS] = self._cap.load()
@@ -189,9 +188,8 @@ class CapacityView:
     def token_wait_s(self) -> float:
         """Return the time until a rate limit next allows a task to be admitted or started."""
         wait_s = math.inf
-        for name, rate in self._backlog.rates.items():
-            usage = self._backlog.usage_by_handler.get(name)
-            if usage is not None and usage.is_refilling:
+        for usage, rate in self._backlog.rate_limited():
+            if usage.is_refilling:
                 token_s = (1 - usage.tokens % 1) / rate  # time until the next whole token
                 # The token matters twice: `HORIZON_S` before it arrives, a task can be admitted, and when it arrives,
                 # that task can start. Wait for the first of these moments that is still ahead.

@@ -130,12 +130,19 @@ class Scheduler:
         time.
         """
         if unproven is not None:
-            self.backlog.unproven = unproven
+            self.backlog.unproven = set(unproven)
         self._upkeep.update_own_pools(now)
         self._upkeep.activate_needed_pools()
         self._needs_staffing = True
         self.view.revision += 1
+        self.backlog.read_declared_limits(now)
         self.backlog.relabel_all(now)
+
+    def proven(self, handler: str, now: float) -> None:
+        """Record that a handler has left `unproven`, so that its tasks may run at full concurrency."""
+        self.backlog.unproven.discard(handler)
+        self.backlog.relabel(handler, "", now)
+        self.view.revision += 1
 
     def drop(self, source: Source, now: float) -> None:
         """Drain the runners of a source that no longer provides any handler."""
@@ -164,8 +171,11 @@ class Scheduler:
             self._upkeep.resized(*self._runners[runner], slots)
             self._needs_staffing = True
 
-    def ready(self, runner: int, now: float) -> None:
-        """Record that a runner is ready. The handlers that it declared must already be in `handlers`."""
+    def ready(self, runner: int, now: float, *, are_queues_assigned: bool = False) -> None:
+        """Record that a runner is ready. The handlers that it declared must already be in `handlers`.
+
+        Set `are_queues_assigned` if `handlers` has not changed since `reassign_queues`, which visits every handler.
+        """
         if runner not in self._runners:
             return
         pool, record = self._runners[runner]
@@ -173,7 +183,12 @@ class Scheduler:
             record.state = RunnerState.READY
         pool.has_started = True
         pool.failed_starts, pool.start_at_s = 0, 0.0  # the source has loaded, so reset the restart backoff
-        self.reassign_queues(now)
+        if are_queues_assigned:
+            self._needs_staffing = True
+            self.view.revision += 1
+            self.backlog.relabel_all(now)  # a queue may have been waiting to move to this pool
+        else:
+            self.reassign_queues(now)
 
     def gone(self, runner: int, now: float, *, early: bool, why: str = "") -> int:
         """Remove an exited runner, after its tasks have been reported. `early` means that it never ran a task.

@@ -71,6 +71,8 @@ class RemoteWorkers:
         if runner is None:
             self._refuse_if_stopping()
             source = source_for_handlers(handlers)
+            # Share one object, because each tick compares sources, and equal ones would be compared part by part.
+            source = next((pool.source for pool in self._scheduler.pools.values() if pool.source == source), source)
             if self._versions.is_disabled(source.name):
                 raise ExecutorError(f"the source '{source.name}' is disabled on this node")
             self._sources.add(source, now)

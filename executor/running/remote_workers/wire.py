@@ -14,6 +14,7 @@ The executor treats a check as a handler named "check of <handler>". On the wire
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import asdict
 
@@ -37,8 +38,7 @@ from quorate.executor.values.encoding.time_zones import join_zones, split_zones
 from quorate.executor.values.task import Level, Outcome, Status, Task
 
 PROTOCOL = 1
-# Enough for several results of the maximum size. Workers split their messages well below this limit.
-HANDLERS_MAX = 1_000
+HANDLERS_MAX = 20_000
 SLOTS_MAX = 10_000
 TEXT_CHARS_MAX = 2_000  # of an error message
 TRACE_CHARS_MAX = 16_000  # of a traceback or captured output
@@ -61,9 +61,9 @@ def read_handlers(hello: pb.WorkerHello) -> tuple[Handler, ...]:
     if not 1 <= hello.slots <= SLOTS_MAX:
         raise HandlerError(f"the worker has {hello.slots} slots; expected 1 to {SLOTS_MAX}")
     handlers = tuple(map(_read_handler, hello.handlers))
-    names = [handler.name for handler in handlers]
-    if duplicates := sorted({name for name in names if names.count(name) > 1}):
-        raise HandlerError(f"the worker declares {', '.join(map(repr, duplicates))} twice")
+    counts = Counter(handler.name for handler in handlers)
+    if duplicates := sorted(name for name, count in counts.items() if count > 1):
+        raise HandlerError(f"the worker declares {', '.join(map(repr, duplicates)):.{TEXT_CHARS_MAX}} twice")
     return handlers
 
 

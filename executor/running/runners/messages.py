@@ -12,8 +12,11 @@ from __future__ import annotations
 from array import array
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from math import isfinite
 from typing import Any
+
+import msgpack
 
 from quorate.executor.errors import FrameError, HandlerError
 from quorate.executor.handlers.declaration import Handler
@@ -24,6 +27,8 @@ from quorate.executor.values.task import Sample, Status
 # Number, status, result, error, traceback, sample, output, and fault (the details of a failure that decide on a retry).
 ResultRow = Sequence[Any]
 SampleRow = Sequence[Any]  # task number, followed by the fields of a `Sample`
+
+DECLARATIONS_CACHED = 16  # versions of sources; the least recently used one is decoded again when it is needed
 
 _ROW_FIELDS = 8
 _SAMPLE_FIELDS = len(Sample._fields)
@@ -187,17 +192,23 @@ def parse_message(message: Message) -> RunnerMessage:
             return TaskWaits(number=number, waits=waits)
         case ["refused", str(why)]:
             return WorkerFailed(why=why)
-        case ["hello", int(protocol), _, list(declared)]:
+        case ["hello", int(protocol), _, bytes(declared)]:
             return _hello(protocol, declared)
     raise FrameError(f"unexpected message from a runner: {message!r:.200}")
 
 
-def _hello(protocol: int, declared: list[Any]) -> WorkerReady:
+def _hello(protocol: int, declared: bytes) -> WorkerReady:
     if protocol != PROTOCOL:
         raise FrameError(f"the runner uses protocol {protocol}, but this node uses protocol {PROTOCOL}")
+    return WorkerReady(handlers=_decode_handlers(declared))
+
+
+@lru_cache(DECLARATIONS_CACHED)
+def _decode_handlers(declared: bytes) -> tuple[Handler, ...]:
+    """Decode a list of declarations. The runners of a source all send the same bytes, so the result is cached."""
     try:
-        return WorkerReady(handlers=tuple(Handler.from_fields(fields) for fields in declared))
-    except (HandlerError, ValueError, TypeError, IndexError, KeyError, AttributeError) as error:
+        return tuple(Handler.from_fields(fields) for fields in msgpack.unpackb(declared))
+    except (HandlerError, ValueError, TypeError, LookupError, AttributeError, msgpack.UnpackException) as error:
         raise FrameError(f"the runner sent an invalid handler declaration: {error!r:.200}") from None
 
 

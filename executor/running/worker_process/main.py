@@ -29,10 +29,12 @@ from contextvars import Context, copy_context
 from types import FrameType
 from typing import Any, NamedTuple
 
+import msgpack
+
 from quorate.executor.errors import HandlerLoadError
 from quorate.executor.handlers.hooks import start_hooks, stop_hooks
-from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
-from quorate.executor.running.ipc.frames import PROTOCOL
+from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
+from quorate.executor.running.ipc.frames import FRAME_BYTES_MAX, PROTOCOL
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import WorkerSpec
 from quorate.executor.running.worker_process.calls import CallResolver
@@ -57,14 +59,20 @@ from quorate.executor.running.worker_process.task_threads import TaskThreads
 from quorate.executor.values.task import Form
 from quorate.executor.values.text.printable import utf8_safe
 
+DECLARATIONS_BYTES_MAX = FRAME_BYTES_MAX - 100  # leaves room for the rest of the hello
 LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot be loaded
 
 
 class Preloaded(NamedTuple):
-    """What a preloader has set up for the workers that it forks."""
+    """What a preloader has set up for the workers that it forks.
+
+    `declarations` is valid while the process has the `registered` handlers. A start hook may declare others.
+    """
 
     output: Output
     handlers: Mapping[str, RegisteredHandler]
+    registered: list[RegisteredHandler]
+    declarations: bytes
 
 
 def preload(spec: WorkerSpec) -> Preloaded:
@@ -72,7 +80,18 @@ def preload(spec: WorkerSpec) -> Preloaded:
     output = _prepare(spec)
     handlers = load(spec.source)
     close_connections()  # the workers must not share them
-    return Preloaded(output, handlers)
+    return Preloaded(output, handlers, list(registered().values()), _encode_declarations(handlers))
+
+
+def _encode_declarations(handlers: Mapping[str, RegisteredHandler]) -> bytes:
+    """Encode the declarations for the hello. Raises `HandlerLoadError` if they do not fit in it."""
+    encoded: bytes = msgpack.packb([each.declaration.to_fields() for each in handlers.values()])
+    if len(encoded) > DECLARATIONS_BYTES_MAX:
+        raise HandlerLoadError(
+            f"the declarations of {len(handlers):,} handlers take {len(encoded):,} bytes, but the limit is "
+            f"{DECLARATIONS_BYTES_MAX:,}; load fewer handlers together"
+        )
+    return encoded
 
 
 def _prepare(spec: WorkerSpec) -> Output:
@@ -129,12 +148,15 @@ def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
             form.check_loop()
         close_connections()  # any Django database connections that the imports or hooks opened
         task_log.install()  # again, because the hooks may have configured logging
+        if preloaded is not None and preloaded.registered == list(registered().values()):
+            declared = preloaded.declarations
+        else:
+            declared = _encode_declarations(handlers)
     except HandlerLoadError as error:
         side_thread.post_and_wait(["refused", utf8_safe(str(error))], LOAD_ERROR_SEND_S)
         return 1
     if saved_modules is not None:
         saved_modules.save(spec.source.parts)
-    declared = [each.declaration.to_fields() for each in handlers.values()]
     hello: list[object] = ["hello", PROTOCOL, spec.form.value, declared]
     side_thread.attach(form, services.drain, hello)  # sends the hello, which tells the node that the worker is ready
     # An `OSError` means that the node is gone. The side thread may end the process at any time from then on.

@@ -39,7 +39,7 @@ def reports(number: int, seconds: float, text: str) -> list[list[Any]]:
 
 
 def hello(handler: Handler) -> Any:
-    return msgpack.unpackb(msgpack.packb(["hello", PROTOCOL, 1, [handler.to_fields()]]))
+    return msgpack.unpackb(msgpack.packb(["hello", PROTOCOL, 1, msgpack.packb([handler.to_fields()])]))
 
 
 MESSAGES = [hello(Handler(name="mail", lane=Lane.IO_SHORT, timeout_s=5.0, parameters="to")), *reports(1, 0.5, "text")]

@@ -25,7 +25,7 @@ class World:
     """The cores of an executor. Runners start at once and declare `pay` and `mail`."""
 
     def __init__(self) -> None:
-        known = HandlerTable({})
+        known = self.table = HandlerTable({})
         self.now = 0.0
         self.scheduler = Scheduler(
             Labels(known.handlers_and_checks), handlers=known.handlers_and_checks, workers=1, cores=2, source=FIRST
@@ -72,6 +72,15 @@ def test_a_handler_that_did_well_in_the_new_version_is_not_held_back_for_one_tha
     assert world.loaded[world.sent[-1].runner] == SECOND
     world.end_all()
     assert world.scheduler.backlog.unproven == {"mail"}
+
+
+def test_only_changed_declarations_are_applied_again() -> None:
+    world = World()
+    applied = world.table.handlers["pay"]
+    world.changes.loaded(FIRST, [PAY, MAIL], world.now)
+    assert world.table.handlers["pay"] is applied
+    world.changes.loaded(FIRST, [replace(PAY, timeout_s=3.0)], world.now)
+    assert [(each.name, each.timeout_s) for each in world.table.handlers.values()] == [("pay", 3.0)]
 
 
 def test_what_a_dying_runner_gives_back_of_a_withdrawn_handler_ends_too() -> None:

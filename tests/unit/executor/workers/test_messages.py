@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from msgpack import packb
 
 from quorate.executor.errors import FrameError
 from quorate.executor.handlers.declaration import Handler
@@ -26,7 +27,8 @@ from quorate.executor.running.runners.messages import (
 SAMPLE = [0.1, 0.1, 0, 0.0, 0.0, 5, 0.0, True]
 ROW = [3, "failed", b"r", "why", "trace", SAMPLE, "printed", [["E"], None, False, b"next", b""]]
 PLAIN = [4, "done", b"r", None, None, None, None, None]
-HELLO = ["hello", PROTOCOL, "process", [Handler(name="a").to_fields()]]
+FIELDS = Handler(name="a").to_fields()
+HELLO = ["hello", PROTOCOL, "process", packb([FIELDS])]
 
 
 @pytest.mark.parametrize(
@@ -92,15 +94,22 @@ def changed(row: list[Any], at: int, value: object) -> list[Any]:
         ["progress", "x", 1.0, None, "n"],
         ["progress", 1, 1.0, "x", "n"],
         ["refused", None],
-        ["hello", PROTOCOL - 1, "process", []],
+        ["hello", PROTOCOL - 1, "process", packb([])],
         ["hello", PROTOCOL, "process", None],
-        ["hello", PROTOCOL, "process", [1]],
-        ["hello", PROTOCOL, "process", [changed(HELLO[3][0], 9, [1])]],
-        ["hello", PROTOCOL, "process", [changed(HELLO[3][0], 10, [[]])]],
-        ["hello", PROTOCOL, "process", [changed(HELLO[3][0], 3, -1)]],
+        ["hello", PROTOCOL, "process", packb([1])],
+        ["hello", PROTOCOL, "process", packb(1)],
+        ["hello", PROTOCOL, "process", packb([FIELDS])[:-1]],
+        ["hello", PROTOCOL, "process", packb([changed(FIELDS, 9, [1])])],
+        ["hello", PROTOCOL, "process", packb([changed(FIELDS, 10, [[]])])],
+        ["hello", PROTOCOL, "process", packb([changed(FIELDS, 3, -1)])],
     ],
     ids=repr,
 )
 def test_nonsense_is_an_error(message: list[Any]) -> None:
     with pytest.raises(FrameError):
         parse_message(message)
+
+
+def test_identical_declarations_are_decoded_once() -> None:
+    first, second = (parse_message(["hello", PROTOCOL, form, packb([FIELDS])]) for form in ("process", "loop"))
+    assert first.handlers is second.handlers

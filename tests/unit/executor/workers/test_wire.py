@@ -7,6 +7,7 @@ import pytest
 from quorate.executor import CheckTerms, CheckWhen, Guarantee, Handler, HandlerError, Lane, Retry, Status, Task
 from quorate.executor.rpc import workers_pb2 as pb
 from quorate.executor.running.remote_workers.wire import (
+    HANDLERS_MAX,
     as_messages,
     handler_terms,
     read_handlers,
@@ -49,6 +50,19 @@ def test_a_declaration_survives_the_way() -> None:
 def test_a_declaration_that_makes_no_sense_is_refused(terms: pb.HandlerTerms) -> None:
     with pytest.raises(HandlerError):
         read_handlers(pb.WorkerHello(slots=1, handlers=[terms]))
+
+
+def test_ten_thousand_handlers_are_accepted_but_not_any_number_or_duplicates() -> None:
+    def hello(count: int) -> pb.WorkerHello:
+        return pb.WorkerHello(slots=1, handlers=[pb.HandlerTerms(name=f"h{number}") for number in range(count)])
+
+    many = hello(10_000)
+    assert len(read_handlers(many)) == 10_000
+    many.handlers.add(name="h7")
+    with pytest.raises(HandlerError, match="declares 'h7' twice"):
+        read_handlers(many)
+    with pytest.raises(HandlerError, match=f"declares {HANDLERS_MAX + 1} handlers; expected 1 to {HANDLERS_MAX}"):
+        read_handlers(hello(HANDLERS_MAX + 1))
 
 
 def test_a_task_tells_what_the_worker_needs_and_a_check_is_a_question() -> None:
