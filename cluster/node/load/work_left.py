@@ -11,6 +11,9 @@ from typing import NamedTuple
 
 from quorate.cluster.node.load.backlog_counts import UNKNOWN_S
 
+# More workers cannot speed up a running task, so it counts for no more than the work at which autoscalers add one.
+RUNNING_TASK_S_MAX = 60.0
+
 
 class RunTotals(NamedTuple):
     """A handler's number of finished runs on one node, and the sum of the ages of its running tasks."""
@@ -33,4 +36,4 @@ def work_left_s(waiting: int, running: int, reports: Iterable[tuple[float, RunTo
     measured_s = finished_s / finished if finished else UNKNOWN_S
     # A running task weighs as much as a finished one, so one stuck task says little about a backlog of short ones.
     task_s = max(measured_s, (finished_s + running_s) / max(1, finished + running))
-    return waiting * task_s + (max(running * task_s, running_s) if running else 0.0)
+    return waiting * task_s + running * min(task_s, RUNNING_TASK_S_MAX)

@@ -1,6 +1,7 @@
 """What the Helm chart renders for given values."""
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -13,6 +14,7 @@ from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, reverted_settin
 from quorate.cluster.node.results.result_index import slack_s
 from quorate.cluster.values.log.topics import all_groups, all_topics, owner_topic, partitions_of
 from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_MAX
+from tests.unit.cluster.web.test_metrics import assert_query_result, queue_series
 
 EXAMPLE, EVERYTHING = FOLDER / "values.yaml", Path(__file__).with_name("everything.yaml")
 
@@ -182,6 +184,16 @@ def test_a_users_namespace_variable_does_not_change_the_voters_addresses():
 def test_the_kafka_user_has_acls_unless_they_are_turned_off(value, has_acls):
     user = render(EVERYTHING, "--set", f"strimzi.cluster=main,strimzi.acls={value}")["KafkaUser", "shop-quorate"]
     assert ("authorization" in user["spec"]) == has_acls
+
+
+@pytest.mark.parametrize(("work_s", "expected"), [(20, 20), (7200, 3 * 30)])
+def test_autoscaling_asks_for_at_most_one_worker_per_task(tmp_path, work_s, expected):
+    values = "workers.gpu.autoscaling.handlers=resize,workers.gpu.autoscaling.workSeconds=30"
+    [trigger] = render(EVERYTHING, "--set", values)["ScaledObject", "quorate-gpu"]["spec"]["triggers"]
+    query = trigger["metadata"]["query"]
+    [labels] = re.findall(r"quorate_work_left_seconds{(.*)}", query)
+    assert trigger["metadata"]["threshold"] == "30"
+    assert_query_result(tmp_path, query, labels, queue_series("resize", work_s=work_s), [expected])
 
 
 def test_the_fallback_starts_workers_without_metrics_and_stops_none():

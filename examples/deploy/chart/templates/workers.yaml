@@ -52,6 +52,10 @@ spec:
       {{- include "quorate.podSpec" (dict "root" $ "role" "submit" "own" $own "user" $group) | nindent 6 }}
 {{- with $group.autoscaling }}
 {{- $cluster := printf "job=%q, namespace=%q" (include "quorate.job" $) $.Release.Namespace }}
+{{- $series := printf "{%s, handler=~%q}" $cluster .handlers }}
+{{- $threshold := .workSeconds | default 60 | int }}
+{{- /* One worker for each task is the most that can have work. */}}
+{{- $cap := printf "%d * (quorate_queue_waiting_tasks%s + quorate_queue_running_tasks%s)" $threshold $series $series }}
 {{- if not $.Values.monitoring.enabled }}
 {{- fail (printf "workers.%s.autoscaling reads the metrics that monitoring.enabled=true collects" $key) }}
 {{- end }}
@@ -73,9 +77,9 @@ spec:
       metadata:
         serverAddress: {{ quote .prometheus }}
         query: >-
-          sum(max by (handler) (quorate_queue_work_left_seconds{ {{- $cluster }}, handler=~{{ quote .handlers }}}))
+          sum(max by (handler) (quorate_queue_work_left_seconds{{ $series }} < {{ $cap }} or {{ $cap }}))
           or 0 * max(quorate_work_left_seconds{ {{- $cluster }}})
-        threshold: {{ .workSeconds | default 60 | int | quote }}
+        threshold: {{ quote $threshold }}
         ignoreNullValues: "false"
 {{- end }}
 {{- end }}

@@ -83,7 +83,12 @@ def test_before_the_first_run_ends_a_task_counts_as_one_second_or_the_age_of_the
         runs = {"mail": RunTotals(finished=0, running_s=4 * age_s)}
         return queue(node(0, 36), node(1, running={"mail": 4}, run_s={"mail": 0.2}, runs=runs)).work_s
 
-    assert [work_s(age_s) for age_s in (0.3, 70, 700)] == [40, 40 * 70, 40 * 700]
+    assert [work_s(age_s) for age_s in (0.3, 70, 700)] == [40, 36 * 70 + 4 * 60, 36 * 700 + 4 * 60]
+
+
+def test_a_running_task_counts_for_at_most_a_minute() -> None:
+    runs = {"mail": RunTotals(finished=10, running_s=4 * 3600)}
+    assert queue(node(0, 0, running={"mail": 4}, run_s={"mail": 7200}, runs=runs)).work_s == 4 * 60
 
 
 def test_the_work_left_grows_with_the_age_of_running_tasks_but_one_stuck_task_does_not_set_the_mean() -> None:
@@ -92,8 +97,8 @@ def test_the_work_left_grows_with_the_age_of_running_tasks_but_one_stuck_task_do
         return queue(node(0, 100, running={"mail": 1}, run_s={"mail": 0.1}, runs=runs)).work_s
 
     assert work_s(1_000_000, 0.05) == pytest.approx(101 * 0.1)
-    assert work_s(1_000_000, 600) == pytest.approx(600 + 100 * 0.1, rel=0.01)
-    assert work_s(1, 600) == pytest.approx(600 + 100 * 300, rel=0.01)
+    assert work_s(1_000_000, 600) == pytest.approx(101 * 0.1, rel=0.01)
+    assert work_s(1, 600) == pytest.approx(60 + 100 * 300, rel=0.01)
 
 
 def test_a_due_task_that_runs_from_its_delay_tier_does_not_lower_the_waiting_count() -> None:

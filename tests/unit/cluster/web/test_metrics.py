@@ -84,30 +84,43 @@ def test_every_alert_has_a_case_in_which_it_fires() -> None:
     assert firing == {rule["alert"] for group in rules["groups"] for rule in group["rules"]}
 
 
+def queue_series(handler: str, *, work_s: float) -> dict[str, float]:
+    """Return the start of each series, and its value, for a queue with two waiting tasks and a running one."""
+    values = {"work_left_seconds": work_s, "waiting_tasks": 2, "running_tasks": 1}
+    by_handler = {f'quorate_queue_{name}{{handler="{handler}",': value for name, value in values.items()}
+    return {"quorate_work_left_seconds{": 90, **by_handler}
+
+
+def assert_query_result(folder: Path, query: str, labels: str, series: dict[str, float], expected: list[float]) -> None:
+    """Evaluate a query over the series of two nodes, which have the further `labels`."""
+    inputs = [
+        {"series": f'{start}{labels},instance="{node}"}}', "values": str(value)}
+        for start, value in series.items()
+        for node in ("n1", "n2")
+    ]
+    check = {"expr": query, "eval_time": "0s", "exp_samples": [{"labels": "{}", "value": one} for one in expected]}
+    case = {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
+    (folder / "test.yml").write_text(yaml.safe_dump({"tests": [case]}))
+    promtool("test", "rules", str(folder / "test.yml"))
+
+
 @pytest.mark.parametrize(
     ("series", "expected"),
     [
-        ({"quorate_work_left_seconds{": 90, 'quorate_queue_work_left_seconds{handler="resize",': 30}, [30]),
-        ({"quorate_work_left_seconds{": 90, 'quorate_queue_work_left_seconds{handler="local",': 90}, [0]),
+        (queue_series("resize", work_s=30), [30]),
+        (queue_series("resize", work_s=7200), [3 * 60]),
+        (queue_series("local", work_s=90), [0]),
         ({"quorate_work_left_seconds{": 0.001}, [0]),
         ({}, []),
     ],
-    ids=["due tasks", "tasks of another handler", "a delayed task", "Kafka is unreachable"],
+    ids=["due tasks", "three long tasks", "tasks of another handler", "a delayed task", "Kafka is unreachable"],
 )
 def test_the_autoscaling_query_counts_only_what_the_workers_can_run(
     tmp_path: Path, series: dict[str, float], expected: list[float]
 ) -> None:
     [example] = re.findall(r"```yaml\n(triggers:.*?)```", MANUAL.read_text(), re.DOTALL)
     query = yaml.safe_load(example)["triggers"][0]["metadata"]["query"]
-    inputs = [
-        {"series": f'{start}job="quorate",instance="{node}"}}', "values": str(value)}
-        for start, value in series.items()
-        for node in ("n1", "n2")
-    ]
-    check = {"expr": query, "eval_time": "0s", "exp_samples": [{"labels": "{}", "value": one} for one in expected]}
-    case = {"interval": "1m", "input_series": inputs, "promql_expr_test": [check]}
-    (tmp_path / "test.yml").write_text(yaml.safe_dump({"tests": [case]}))
-    promtool("test", "rules", str(tmp_path / "test.yml"))
+    assert_query_result(tmp_path, query, 'job="quorate"', series, expected)
 
 
 def test_the_scrape_example_is_valid_and_uses_tls_like_the_recipes(tmp_path: Path) -> None:
