@@ -47,7 +47,7 @@ REPORTED_LINES_MAX = 1000  # duplicate or refused lines in the report; the journ
 CANNOT_RESUME = "a stream cannot be resumed, and submitting it again repeats the stored tasks that have no unique value"
 STANDARD_INPUT = ("-", "/dev/stdin")
 # The text options for which an export may have an integer
-IDENTIFIERS = ("unique", "unique_scope", "tenant", "order_key", "debounce_key", "kind")
+IDENTIFIERS = ("unique", "unique_scope", "tenant", "order_key", "debounce_key", "kind", "alias")
 
 
 @dataclass(slots=True, kw_only=True)

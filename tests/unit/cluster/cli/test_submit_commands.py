@@ -357,7 +357,7 @@ def test_a_task_file_may_have_nulls_integer_identifiers_and_kwargs(
 ) -> None:
     lines = [
         {"handler": None, "args": None, "kwargs": None, "priority": None, "delay_s": None, "at": None},
-        {"unique": 1042, "tenant": 7, "order_key": 0, "args": [None], "kwargs": {"to": "ann"}},
+        {"unique": 1042, "alias": 4711, "tenant": 7, "order_key": 0, "args": [None], "kwargs": {"to": "ann"}},
     ]
     (path := tmp_path / "tasks").write_text(json.dumps(lines))
     assert quorate(address, "submit", "pay", "--file", str(path))[0] == 0
@@ -365,6 +365,7 @@ def test_a_task_file_may_have_nulls_integer_identifiers_and_kwargs(
         (task.handler, task.priority, task.unique, task.tenant, task.order_key, decode_arguments(task.arguments))
         for task in node.stored
     ] == [("pay", "normal", "", "", "", ([], {})), ("pay", "normal", "1042", "7", "0", ([None], {"to": "ann"}))]
+    assert node.stored[1].alias == "4711"
 
 
 def test_a_file_whose_tasks_were_all_refused_can_be_corrected_and_submitted_again(address: str, tmp_path: Path) -> None:
