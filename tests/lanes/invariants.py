@@ -6,7 +6,7 @@
 - L4: if long tasks occupy the reserve while short ones wait, spare workers fix that within a second.
 - L5: no task is overtaken by one of the same handler that is more than three aging intervals younger.
 - L6: a flood of short tasks does not starve long ones.
-- L7: limits and pauses hold, and batches are queued in a runner only behind short tasks.
+- L7: limits, pauses and the cap hold, and batches are queued in a runner only behind short tasks.
 - L8: tasks of unknown cost use at most a tenth of the slots beyond those open to long tasks.
 - L9: under memory pressure, the scheduler reports no capacity and has no spare workers.
 - L10: a task that ignores its timeout is killed 5 s later, and a runner that never gets ready is given up.
@@ -135,6 +135,9 @@ class Invariants(TaskAccounting):
             mine = [queue for queue in queues if queue.form is pool.form]
             if mine:
                 self._check_idle_slots(world, pool, mine)
+        if world.plan.slots is not None:
+            running = self._running(world)
+            self.check(world, running <= world.plan.slots, "L7", f"{running} tasks run, the cap is {world.plan.slots}")
         self._check_queues(world, queues)
         self._check_reserve(world, queues)
         self._check_long_progress(world, queues)
@@ -163,10 +166,21 @@ class Invariants(TaskAccounting):
                 form = queue.form
             self.check(world, where == (lane, form), "L12", f"{queue.handler} waits in {where}, not {lane, form}")
 
+    def _running(self, world: World) -> int:
+        """Return how many tasks the runners could be running concurrently."""
+        return sum(
+            bool(self.in_flight[number])
+            if runner.form.is_single
+            else sum(len(sent.numbers) for sent in self.in_flight[number])
+            for number, runner in world.runners.items()
+        )
+
     def _eligible(self, world: World, queue: HandlerQueue) -> bool:
         """Return whether limits and pauses allow a task of this queue to start."""
         limits = world.limits
         if queue.handler in limits.paused_handlers or queue.lane in limits.paused_lanes:
+            return False
+        if world.plan.slots is not None and self._running(world) >= world.plan.slots:
             return False
         if limits.lanes is not None and queue.lane in limits.lanes:
             return False  # lane limits are not modeled here

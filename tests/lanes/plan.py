@@ -13,6 +13,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.values.task import Lane, Level
 
 Duration = Callable[[random.Random, float], float]  # (generator, current time) -> seconds
+CAPPED_EVERY = 12  # one more than the number of shapes, so that each shape gets its turn
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -67,6 +68,7 @@ class Plan:
     faults: list[Fault] = field(default_factory=list)
     by_room: bool = False  # fetch tasks only as capacity allows, as a node does
     end_s: float = 30.0
+    slots: int | None = None  # the cap on all pools together
 
 
 def fixed(seconds: float) -> Duration:
@@ -114,6 +116,7 @@ def draw_plan(seed: int) -> Plan:
         faults=faults,
         by_room=rng.random() < 0.4,
         end_s=rng.uniform(10.0, 16.0),
+        slots=rng.choice([1, 2, 4, 20]) if seed % CAPPED_EVERY == CAPPED_EVERY - 1 else None,
     )
 
 

@@ -51,7 +51,9 @@ class World:
         self.now = 0.0
         self.handlers: dict[str, Handler] = {}
         self.labels = Labels(self.handlers)
-        self.scheduler = Scheduler(self.labels, handlers=self.handlers, workers=plan.workers, cores=plan.cores)
+        self.scheduler = Scheduler(
+            self.labels, handlers=self.handlers, workers=plan.workers, cores=plan.cores, slots=plan.slots
+        )
         self.limits = Limits()
         self.tuned_s = -100.0
         self.runners: dict[int, SimulatedRunner] = {}
