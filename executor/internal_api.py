@@ -109,6 +109,7 @@ if TYPE_CHECKING:
     from quorate.executor.values.task import LogForm as LogForm
     from quorate.executor.values.text.log_lines import LoggedTask as LoggedTask
     from quorate.executor.values.text.log_lines import log_formatter as log_formatter
+    from quorate.executor.values.text.log_lines import logged_alias as logged_alias
     from quorate.executor.values.text.printable import printable as printable
     from quorate.executor.values.text.printable import printable_json as printable_json
     from quorate.executor.values.text.printable import utf8_safe as utf8_safe
@@ -188,7 +189,7 @@ _NAMES = {  # module -> the names that it provides
     "values.key_sequence": ("key_runs", "pack_keys", "unpack_keys"),
     "values.stats": ("RunningTask",),
     "values.task": ("LogForm",),
-    "values.text.log_lines": ("LoggedTask", "log_formatter"),
+    "values.text.log_lines": ("LoggedTask", "log_formatter", "logged_alias"),
     "values.text.printable": ("printable", "printable_json", "utf8_safe"),
     "values.text.reloaded_file": ("ReloadedFile",),
     "values.text.text_files": ("UnreadableFile", "decode_text", "read_file", "read_text_file"),

@@ -30,7 +30,14 @@ from quorate.cluster.celery_apps.time_limits import HardTimeLimit, time_limits
 from quorate.cluster.celery_apps.transport import intercept
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.executor import Context, Guarantee, RetryLater
-from quorate.executor.internal_api import ForeignError, TaskExpired, TaskHandedBack, TaskWithdrawn, class_names
+from quorate.executor.internal_api import (
+    ForeignError,
+    TaskExpired,
+    TaskHandedBack,
+    TaskWithdrawn,
+    class_names,
+    logged_alias,
+)
 
 # Starts the error of a dead task whose failure Celery has handled already.
 RECORDED = "FAILURE: "
@@ -103,9 +110,11 @@ class TaskRun:
         signals.task_received.send(sender=self._queued.worker.consumer, request=request)
         self._queued.task.quorate_context = self._context
         token = intercept.set(self._intercept)
+        alias_token = logged_alias.set(str(request.id))
         try:
             request.execute_using_pool(self)
         finally:
+            logged_alias.reset(alias_token)
             intercept.reset(token)
             state.task_ready(request)
         if self._next is not None:

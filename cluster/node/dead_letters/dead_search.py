@@ -153,7 +153,7 @@ class DeadSearch:
         before_ms = self.submitted_before_ms
         if not self.names_records and envelope and before_ms is not None and envelope.submitted_ms >= before_ms:
             return
-        if query.handler and (envelope is None or envelope.handler != query.handler):
+        if query.handler and (envelope is None or not query.selects_handler(envelope.handler)):
             return
         if query.tenant and (envelope is None or not _has_tenant(envelope, query.tenant)):
             return

@@ -14,6 +14,7 @@ from pyroaring import BitMap64
 
 from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement
+from quorate.cluster.values.views import DeadFilter
 
 PLACES_MAX = 100_000  # records that are not tasks; beyond this, an old one that is settled may be listed again
 
@@ -55,8 +56,8 @@ class SettledDead:
 
     def unsettled(self, handler: str = "") -> Unsettled:
         """Return the unsettled records of a handler, or all of them."""
-        keys = BitMap64()
+        keys, chosen = BitMap64(), DeadFilter(handler=handler)
         for name, dead in self._dead.items():
-            if handler in ("", name):
+            if chosen.selects_handler(name):
                 keys |= dead
         return Unsettled(keys - self._settled, 0 if handler else len(self._places) - sum(self._places.values()))

@@ -16,7 +16,7 @@ class DeadFilter:
     Attributes:
         keys: Task keys.
         places: Positions in the dead-letter topic, as `"PARTITION:OFFSET"`.
-        handler: The handler's name.
+        handler: The handler's name. A Celery task's name without `@queue` selects its tasks in all queues.
         since_ms: Only tasks that failed at or after this time, in milliseconds since the Unix epoch.
         error: A case-insensitive substring of the error message.
         outcome: `"dead"` or `"abandoned"`, as in `DeadView`.
@@ -30,6 +30,10 @@ class DeadFilter:
     error: str = ""
     outcome: str = ""
     tenant: str = ""
+
+    def selects_handler(self, name: str) -> bool:
+        """Return whether `handler` selects the tasks of the handler `name`. For internal use."""
+        return self.handler in ("", name, name.partition("@")[0])
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import logging
+from contextvars import ContextVar
 from datetime import UTC, datetime
 from typing import NamedTuple
 
@@ -17,16 +18,19 @@ from quorate.executor.values.text.printable import printable, printable_json
 TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 STANDARD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName", "task"}
 
+logged_alias = ContextVar("quorate_logged_alias", default="")  # a handler sets it for the lines of the running task
+
 
 class LoggedTask(NamedTuple):
-    """The task that wrote a log record."""
+    """The task that wrote a log record. `alias` is its ID in another system, such as Celery, or ""."""
 
     handler: str
     key: int
     attempt: int
+    alias: str = ""
 
     def __str__(self) -> str:
-        return f"handler={self.handler} key={self.key} attempt={self.attempt}"
+        return f"handler={self.handler} key={self.key} attempt={self.attempt}" + (self.alias and f" alias={self.alias}")
 
 
 class TextLines(logging.Formatter):
@@ -54,7 +58,7 @@ class JsonLines(logging.Formatter):
         }
         task = getattr(record, "task", None)
         if isinstance(task, LoggedTask):
-            fields |= task._asdict()
+            fields |= {name: value for name, value in task._asdict().items() if value or name != "alias"}
         # Add the attributes that came from `extra`, without overwriting the fields above.
         fields |= {
             name: value for name, value in vars(record).items() if name not in STANDARD_ATTRIBUTES | fields.keys()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from celery import Celery, Task, signals
 from celery.exceptions import Reject, SoftTimeLimitExceeded
+from celery.utils.log import get_task_logger
 from celery.worker.request import Request
 from kombu import Exchange, Queue
 
@@ -95,6 +96,7 @@ def task(**options):
 @task()
 def add(a, b):
     print("adding")
+    get_task_logger("store").info("adding %s and %s", a, b)
     return a + b
 
 

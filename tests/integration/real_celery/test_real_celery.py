@@ -92,6 +92,14 @@ def test_printed_lines_reach_the_tasks_output_and_a_handler_of_celerys_logger(cl
     assert cluster.notes("printed rendering")
 
 
+def test_the_log_lines_of_a_task_have_its_celery_id(cluster, store, capfd):
+    result = store.add.apply_async([20, 22], queue="logged")
+    with cluster.remote_worker("logged"):
+        assert outcome(result) == 42
+    lines = [line for line in capfd.readouterr().err.splitlines() if f"alias={result.id} " in line]
+    assert [line.partition(result.id)[2] for line in lines] == [" adding", " adding 20 and 22"]
+
+
 def test_workflows_run_across_queues(cluster, store):
     header = group(store.add.s(1, 1), store.add.s(2, 2).set(queue="gpu"))
     assert outcome((chord(header, store.total.s()) | store.add.s(10)).delay()) == 16

@@ -17,7 +17,7 @@ from contextvars import ContextVar
 from typing import Any, TextIO
 
 from quorate.executor.running.worker_process.reporting.task_lines import TaskLines
-from quorate.executor.values.text.log_lines import LoggedTask
+from quorate.executor.values.text.log_lines import LoggedTask, logged_alias
 
 UNFINISHED_MAX = 32  # captures per report, which bounds its size
 OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
@@ -64,7 +64,7 @@ class Capture:
         if not self.task:
             return None
         _, key, attempt, handler, *_ = self.task
-        return LoggedTask(handler, key, attempt)
+        return LoggedTask(handler, key, attempt, logged_alias.get())
 
     def take(self) -> str | None:
         """Return and clear the captured text, at most `OUTPUT_BYTES_MAX` bytes, or return `None` if there is none."""

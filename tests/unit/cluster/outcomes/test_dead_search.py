@@ -83,6 +83,15 @@ def test_handler_time_and_a_part_of_the_error_all_must_be_true() -> None:
     assert names(search(*records, handler="send", since_ms=100, error="boom")) == [4]
 
 
+@pytest.mark.parametrize(("handler", "keys"), [("shop.bill", [1, 2]), ("shop.bill@gpu", [2]), ("shop", [])])
+def test_a_celery_task_is_found_with_or_without_its_queue(handler: str, keys: list[int]) -> None:
+    handlers = ("shop.bill@celery", "shop.bill@gpu", "shop.billing@gpu")
+    records, index = [dead(key, key, handler=name) for key, name in enumerate(handlers, 1)], SettledDead()
+    for record in records:
+        index.add(record.key, decode_dead(record.value), record.place)
+    assert names(search(*records, handler=handler)) == list(index.unsettled(handler).keys) == keys
+
+
 def test_what_was_settled_is_passed_over_unless_it_is_named() -> None:
     settled: frozenset[int | str] = frozenset({1, "1:8"})
     assert names(search(dead(1, 0), dead(2, 1), NO_TASK, settled=settled)) == [2]
