@@ -39,7 +39,7 @@ class _FileCallers(Collection[Caller]):
         return len(self.file.current()) + len(self.added)
 
     def __contains__(self, caller: object) -> bool:
-        return caller in iter(self)
+        return caller in self.file.current() + self.added
 
     def __bool__(self) -> bool:
         return True  # a file without tokens is invalid, so a reload never opens the API

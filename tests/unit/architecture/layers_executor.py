@@ -38,6 +38,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/checks/",
         "executor/scheduling/decision_log.py",
         "executor/values/text/log_lines.py",
+        "executor/values/text/reloaded_file.py",
     ),
     # Declarations of handlers, and where they come from.
     ("executor/handlers/", "executor/values/encoding/canonical.py"),
