@@ -125,6 +125,7 @@ class KeyReads:
                 renewals=session.renewals,
                 claims=session.claims,
                 claims_at_close=session.claims_at_close,
+                is_guest=session.is_guest,
             )
             for number, session in self._started().ledger.sessions.items()
         ]
@@ -218,7 +219,7 @@ class KeyReads:
 
     def nodes(self) -> list[str]:
         """Return the sorted addresses of the voting members and of the non-voting nodes with an open session."""
-        return sorted({*self.members(), *(session.node for session in self.sessions() if session.open)})
+        return sorted({*self.members(), *(each.node for each in self.sessions() if each.open and not each.is_guest)})
 
     def linked(self) -> set[str]:
         """Return the addresses of the voting and non-voting nodes that this node is connected to."""

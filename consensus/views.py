@@ -29,12 +29,13 @@ class SessionView:
 
     Attributes:
         number: The session number, which is never reused.
-        node: The address of the node that opened the session.
+        node: The address of the node that opened the session, or the name of a guest.
         open: Whether the session is open.
         renewals: How many times its lease has been renewed.
         claims: The number of its claims that are held or in doubt.
         claims_at_close: That number when the session was closed, or 0 while it is open. On a node that has loaded a
             snapshot since, it is the number in the snapshot.
+        is_guest: Whether it belongs to a program that has no replica of the ledger, such as a worker.
     """
 
     number: int
@@ -43,6 +44,7 @@ class SessionView:
     renewals: int
     claims: int
     claims_at_close: int = 0
+    is_guest: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

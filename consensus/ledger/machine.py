@@ -173,6 +173,7 @@ class LedgerMachine:
             sessions=self.sessions,
             blocks=self.blocks,
             executed=self.executed,
+            machine=self._command,
         )
         answers = [self._command(command, context) for command in entry.commands]
         packed = pack_answers(answers)

@@ -15,6 +15,8 @@ the current one with `OPEN_SESSION`, so it must send nothing else until its firs
 arrive late too, and a list of all earlier processes would grow forever. The command therefore carries a *nonce*, which
 counts the node's sessions. If the node last used nonce 4, only 5 is accepted, and a late command with 4 has no effect.
 A process that read an outdated `next_nonce` from its replica tries again with the newer one.
+
+The session of a guest (`guest_ledger.py`) has no incarnation, because a guest proposes nothing itself.
 """
 
 from __future__ import annotations
@@ -49,6 +51,10 @@ class Session:
     renewals: int = 0
     claims: int = 0
     claims_at_close: int = field(default=0, compare=False)
+
+    @property
+    def is_guest(self) -> bool:
+        return not self.nonce  # a node's nonces start at 1
 
 
 @dataclass(slots=True)
@@ -159,6 +165,16 @@ class Sessions:
         if not 0 <= number < self.next_session:
             raise CommandRefused(f"session {number} was never opened")
 
+    def open_guest(self, name: str) -> int:
+        """Open a session for a guest, and return its number."""
+        return self._add(Session(node=name, nonce=0))
+
+    def renew(self, number: int) -> bool:
+        """Renew a session's lease, and return whether it is open."""
+        if is_open := self.open(number):
+            self._sessions[number].renewals += 1
+        return is_open
+
     def count_claims(self, number: int, change: int) -> None:
         """Add `change` to a session's count of claims, and drop a closed session that has none left."""
         session = self._sessions[number]
@@ -172,9 +188,8 @@ class Sessions:
                 return self._open(node, nonce, context.proposer)
             case [Opcode.RENEW, int(number)]:
                 self.require_open(number)
-                session = self._sessions[number]
-                session.renewals += 1
-                return session.renewals
+                self.renew(number)
+                return self._sessions[number].renewals
             case [Opcode.CLOSE_SESSION, int(number), int(renewals)]:  # from the leader, for an expired lease
                 self.require_known(number)
                 has_expired = self.open(number) and self._sessions[number].renewals == renewals
@@ -201,10 +216,13 @@ class Sessions:
         if nonce != incarnation.nonce + 1:
             raise CommandRefused(f"nonce {nonce} of {node}: the next is {incarnation.nonce + 1}")
         self._close(incarnation.session)
+        incarnation.nonce, incarnation.session = nonce, self._add(Session(node=node, nonce=nonce))
+        return incarnation.session
+
+    def _add(self, session: Session) -> int:
         number = self.next_session
         self.next_session += 1
-        self._sessions[number] = Session(node=node, nonce=nonce)
-        incarnation.nonce, incarnation.session = nonce, number
+        self._sessions[number] = session
         return number
 
     def _close(self, number: int) -> None:

@@ -8,7 +8,7 @@ built-in tables through the `Context`. It validates a command completely before 
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
@@ -29,11 +29,18 @@ class Context(Origin):
         sessions: The table of sessions.
         blocks: The table that issues keys.
         executed: The set of executed keys.
+        machine: Applies a command in a context. For internal use.
     """
 
     sessions: Sessions
     blocks: Blocks
     executed: Executed
+    machine: Callable[[Any, Context], Any] | None = None
+
+    def apply(self, command: list[Any]) -> Any:
+        """Apply a command that is nested in the current one, and return its answer or refusal. For internal use."""
+        assert self.machine is not None, "only a ledger applies nested commands"
+        return self.machine(command, self)
 
 
 class Table(Protocol):

@@ -14,6 +14,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     ("consensus/ledger_calls.py",),
     ("consensus/key_calls.py", "consensus/key_reads.py"),
     ("consensus/key_service.py",),
+    ("consensus/guest_ledger.py",),
     ("consensus/__init__.py",),
 )
 CORES = (
