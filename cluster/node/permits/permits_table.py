@@ -16,7 +16,7 @@ until it has the answer. Only the first copy takes effect.
 from __future__ import annotations
 
 import re
-from collections import OrderedDict, deque
+from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import accumulate, chain, takewhile
@@ -35,7 +35,7 @@ OPCODE = 81
 SUBJECTS_MAX = 1_000_000  # further subjects are granted nothing until others have become idle
 SWEPT_PER_ROW, SWEPT_IF_EMPTY = 4, 1000  # how many subjects a command examines, to remove the idle ones
 CHANGES_MAX = 10_000
-EVERYTHING = ""  # in `changes`, stands for all subjects
+EVERYTHING = ""  # among the changed subjects, stands for all subjects
 PIECE_SUBJECTS = 2000
 _SUBJECT = re.compile(r"(0|[1-9][0-9]{0,5}):.{1,600}", re.DOTALL)
 
@@ -54,10 +54,9 @@ class _Session:
 
 
 class PermitsTable:
-    """Stores the `Usage` of each subject. Any thread may call `usage` and `sessions`.
+    """Stores the `Usage` of each subject. Any thread may call the methods that change nothing.
 
     Attributes:
-        changes: The subjects that have changed. One other thread may remove them from the left.
         on_change: Called on the ledger's thread after each command. It must not block.
         newest_ms: The latest time that an open session has sent. Not replicated.
         clock: This node's clock for reading the table. The table itself never uses it.
@@ -74,7 +73,7 @@ class PermitsTable:
         self.newest_ms = 0
         self.clock = RateClock()
         self.pauses = LimitPauses(on_resume=self._wake_all)
-        self.changes: deque[str] = deque()
+        self._changes: tuple[int, list[str]] = 0, []  # how many were forgotten, and the subjects changed since
         self.on_change: Callable[[], None] = lambda: None
         self._usages: OrderedDict[str, Usage] = OrderedDict()  # in the order in which they are swept
         self._sessions: dict[int, _Session] = {}
@@ -89,6 +88,17 @@ class PermitsTable:
     def sessions(self) -> list[int]:
         """Return the sessions that hold units or have places. The next command removes the closed ones."""
         return [number for number, session in list(self._sessions.items()) if session.subjects]
+
+    def last_command(self, session: int) -> tuple[int, list[str]]:
+        """Return the number of a session's last command, and the subjects in which it holds units or has a place."""
+        known = self._sessions.get(session) or _Session()
+        return known.number, sorted(known.subjects)
+
+    def changes_after(self, seen: int) -> tuple[int, list[str]]:
+        """Return the number of changes so far, and the subjects of those after the first `seen`."""
+        forgotten, subjects = self._changes
+        recent = subjects[max(0, seen - forgotten) :]
+        return max(seen, forgotten) + len(recent), recent if seen >= forgotten else [EVERYTHING]
 
     def has_room_for(self, subject: str) -> bool:
         return len(self._usages) < SUBJECTS_MAX or subject in self._usages
@@ -136,7 +146,7 @@ class PermitsTable:
         self._wake_all()
 
     def _wake_all(self) -> None:
-        self.changes.append(EVERYTHING)
+        self._note_change(EVERYTHING)
         self.on_change()
 
     def _update(
@@ -174,10 +184,13 @@ class PermitsTable:
             self._usages.pop(subject, None)
         else:
             self._usages[subject] = usage
-        if len(self.changes) >= CHANGES_MAX:
-            self.changes.clear()
-            subject = EVERYTHING
-        self.changes.append(subject)
+        self._note_change(subject)
+
+    def _note_change(self, subject: str) -> None:
+        forgotten, subjects = self._changes
+        subjects.append(subject)
+        if len(subjects) >= 2 * CHANGES_MAX:
+            self._changes = forgotten + CHANGES_MAX, subjects[CHANGES_MAX:]
 
     def _sweep(self, count: int, now_ms: int) -> None:
         for _ in range(min(count, len(self._usages))):

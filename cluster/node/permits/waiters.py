@@ -103,6 +103,7 @@ class Waiters:
         # The number and patience of the queues whose patience has run out since they were last served.
         self._missed: dict[QueueId, tuple[int, float]] = {}
         self._tie_breakers = count()
+        self._seen_changes = 0
 
     def __len__(self) -> int:
         return len(self._waiters)
@@ -174,12 +175,9 @@ class Waiters:
 
     def poll(self, now: float, now_ms: int) -> None:
         """Examine the waiters whose subjects have changed or whose time has come."""
-        subjects, self._account.changed, changes = self._account.changed, set(), self._account.table.changes
-        try:
-            while changes:
-                subjects.add(changes.popleft())
-        except IndexError:  # the ledger's thread has cleared it, and adds `EVERYTHING`
-            pass
+        subjects, self._account.changed = self._account.changed, set()
+        self._seen_changes, changes = self._account.table.changes_after(self._seen_changes)
+        subjects.update(changes)
         due: dict[Waiter, None] = {}
         for subject in self._by_subject if EVERYTHING in subjects else sorted(subjects):
             due |= self._by_subject.get(subject, {})
