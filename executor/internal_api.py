@@ -60,10 +60,12 @@ if TYPE_CHECKING:
     from quorate.executor.retries import class_names as class_names
     from quorate.executor.retries import retry_later_in as retry_later_in
     from quorate.executor.retries import stored_name as stored_name
+    from quorate.executor.rpc.node_choice import NodeList as NodeList
     from quorate.executor.running.remote_workers.access import Access as Access
     from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS as CLIENT_OPTIONS
     from quorate.executor.running.remote_workers.grpc_options import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
     from quorate.executor.running.remote_workers.grpc_options import SERVER_OPTIONS as SERVER_OPTIONS
+    from quorate.executor.running.remote_workers.remote_workers import source_name_of as source_name_of
     from quorate.executor.running.remote_workers.renewed_credentials import RenewedCredentials as RenewedCredentials
     from quorate.executor.running.remote_workers.tls_diagnosis import load_ssl_context as load_ssl_context
     from quorate.executor.running.system.control_groups import ControlGroups as ControlGroups
@@ -81,6 +83,9 @@ if TYPE_CHECKING:
     from quorate.executor.running.worker_process.calls import TaskWithdrawn as TaskWithdrawn
     from quorate.executor.running.worker_process.lazy_results import running_to_end as running_to_end
     from quorate.executor.running.worker_process.lazy_results import unfinished_work as unfinished_work
+    from quorate.executor.scheduling.capacity.snapshot import PoolState as PoolState
+    from quorate.executor.scheduling.capacity.snapshot import Profile as Profile
+    from quorate.executor.scheduling.capacity.snapshot import Snapshot as Snapshot
     from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX as CALL_BYTES_MAX
     from quorate.executor.values import traces as traces
     from quorate.executor.values.annotations import signature_of as signature_of
@@ -154,6 +159,9 @@ _NAMES = {  # module -> the names that it provides
         "retry_later_in",
         "stored_name",
     ),
+    "rpc.node_choice": ("NodeList",),
+    "running.remote_workers.remote_workers": ("source_name_of",),
+    "scheduling.capacity.snapshot": ("PoolState", "Profile", "Snapshot"),
     "running.remote_workers.access": ("Access",),
     "running.remote_workers.grpc_options": ("CLIENT_OPTIONS", "MESSAGE_BYTES_MAX", "SERVER_OPTIONS"),
     "running.remote_workers.renewed_credentials": ("RenewedCredentials",),

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+GATHER_GAP_S = 0.1  # an executor starts a batch that is not full once no task has arrived for this long
+
 
 class Timings(NamedTuple):
     lease_s: float = 10.0  # of the node's session in the ledger

@@ -283,6 +283,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         insecure: bool = False,
         return_s: float | None = None,
         admit: Callable[[Handler], object] | None = None,
+        services: Sequence[object] = (),
     ) -> int:
         """Accept connections from remote workers until the executor stops. Call `start` first.
 
@@ -293,6 +294,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
             insecure: Allow listening without TLS on an address other than loopback.
             return_s: Seconds that a disconnected worker has to reconnect before its tasks are considered lost.
             admit: Called with each handler that a worker declares. It raises `HandlerError` to reject the worker.
+            services: Further gRPC services for the same port. For internal use.
 
         Returns:
             The port number.
@@ -309,7 +311,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         workers.return_s = return_s or workers.return_s
         workers.admit = admit or workers.admit
         portal = OwnerThreadPortal(self._intake, workers, lambda: self.is_drained)
-        listener = WorkerListener(portal, address, access or Access(), insecure=insecure)
+        listener = WorkerListener(portal, address, access or Access(), insecure=insecure, services=services)
         port = listener.start()
         self._listeners.append(listener)
         return port

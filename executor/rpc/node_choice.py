@@ -75,6 +75,16 @@ class NodeList:
             self.rotate(self._nodes.index(least_loaded(loads, random.Random())))
         return self._open_channel(self.current)
 
+    def open_channel(self) -> grpc.Channel:
+        """Return a channel to the first node that responds, which becomes the current one."""
+        if len(self._nodes) > 1 and (found := first_to_respond(self._nodes, self._open_channel, 0.0)):
+            self.rotate(found[0])
+            return found[1]
+        return self._open_channel(self.current)
+
+    def shuffle(self) -> None:
+        random.shuffle(self._nodes)
+
     def loads(self, handlers: Iterable[Handler]) -> dict[str, NodeLoad]:
         """Ask all nodes concurrently for their workers with these handlers. Silent and stopping nodes are left out."""
         request = pb.WorkerCountRequest(handlers=[pb.HandlerTerms(name=h.name, version=h.version) for h in handlers])

@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import grpc
 
@@ -38,7 +38,15 @@ _log = logging.getLogger(__name__)
 class WorkerListener:
     """Listens on `address` (`host:port`). `insecure` allows a non-loopback address without TLS."""
 
-    def __init__(self, portal: OwnerThreadPortal, address: str, access: Access, *, insecure: bool = False) -> None:
+    def __init__(
+        self,
+        portal: OwnerThreadPortal,
+        address: str,
+        access: Access,
+        *,
+        insecure: bool = False,
+        services: Sequence[Any] = (),
+    ) -> None:
         """Raise `ExecutorError` if the address is not loopback and there is neither TLS nor `insecure`."""
         credentials = access.server()  # None without TLS
         if credentials is None and not is_loopback(address) and not insecure:
@@ -51,6 +59,7 @@ class WorkerListener:
         self._threads = ThreadPoolExecutor(WORKERS_MAX, thread_name_prefix="workers")
         self._server = grpc.server(self._threads, maximum_concurrent_rpcs=WORKERS_MAX, options=SERVER_OPTIONS)
         workers_pb2_grpc.add_WorkersServicer_to_server(_Servicer(portal, access), self._server)  # type: ignore[no-untyped-call]
+        self._server.add_generic_rpc_handlers(services)
 
     def start(self) -> int:
         """Start the server and return the bound port. Raises `ExecutorError` if the address cannot be bound."""

@@ -158,9 +158,14 @@ def source_for_handlers(handlers: tuple[Handler, ...]) -> Source:
     handler that is in both runs on the older source while any of its workers takes tasks.
     """
     parts = _source_parts(handlers)
+    return Source(name=source_name_of(handlers), kind=Kind.REMOTE, parts=parts)
+
+
+def source_name_of(handlers: Iterable[Handler]) -> str:
+    parts = _source_parts(handlers)
     digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:6]
     shown = ", ".join(parts[:NAMES_SHOWN_MAX]) + (", .." if len(parts) > NAMES_SHOWN_MAX else "")
-    return Source(name=f"workers {digest} ({shown})", kind=Kind.REMOTE, parts=parts)
+    return f"workers {digest} ({shown})"
 
 
 def _source_parts(handlers: Iterable[Handler | pb.HandlerTerms]) -> tuple[str, ...]:

@@ -253,6 +253,14 @@ class Capacity:
         """
         return self._profile(handler, kind).lane.is_long
 
+    def inputs(self) -> tuple[Snapshot, Callable[[str, str], Profile], list[tuple[HandlerKind, int]], int]:
+        """Return what another process needs to compute the same answers. For internal use.
+
+        Returns:
+            The constructor's arguments, with the snapshot's queued tasks among the offered ones. Call this first.
+        """
+        return self._snapshot, self._find_profile, self._uncounted, self._total_room
+
     def _profile(self, handler: str, kind: str) -> Profile:
         """Return the cached scheduling properties of a handler and kind, such as its pool, lane and limits."""
         profile = self._profiles.get((handler, kind))

@@ -1,0 +1,70 @@
+"""A *manifest* has the declarations of all handlers of one worker. Workers with the same code have the same manifest.
+
+Its stored form is a compressed msgpack array of `Handler.to_fields`, sorted by name.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import zlib
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+import msgpack
+
+from quorate.executor import Handler, HandlerError
+
+STORED_BYTES_MAX = 4 << 20
+UNPACKED_BYTES_MAX = 64 << 20
+DIGEST_BYTES = 16
+
+
+class Manifest(NamedTuple):
+    """`digest` identifies `data`, the stored form."""
+
+    digest: bytes
+    data: bytes
+    handlers: Mapping[str, Handler]
+
+    @property
+    def names_digest(self) -> bytes:
+        """A value that is equal for manifests whose handlers have the same names."""
+        return _digest("\n".join(sorted(self.handlers)).encode())
+
+
+def encode_manifest(handlers: Iterable[Handler]) -> Manifest:
+    """Raise `HandlerError` if the declarations are too large."""
+    by_name = {handler.name: handler for handler in handlers}
+    packed = msgpack.packb([by_name[name].to_fields() for name in sorted(by_name)])
+    data = zlib.compress(packed)
+    if len(packed) > UNPACKED_BYTES_MAX or len(data) > STORED_BYTES_MAX:
+        raise HandlerError(
+            f"the declarations of {len(by_name):,} handlers take {len(data):,} bytes when compressed, and the limit is "
+            f"{STORED_BYTES_MAX:,}: divide the handlers among several groups of workers"
+        )
+    return Manifest(_digest(data), data, by_name)
+
+
+def decode_manifest(data: bytes) -> Manifest:
+    """Raise `HandlerError` if the manifest or one of its declarations is invalid."""
+    return Manifest(_digest(data), data, {each.name: each for each in map(Handler.from_fields, _rows(data))})
+
+
+def names_in(data: bytes) -> list[str]:
+    """Return the names of the handlers in a valid manifest, much faster than `decode_manifest`."""
+    return [name for name, *_ in _rows(data)]
+
+
+def _rows(data: bytes) -> list[Any]:
+    unzip = zlib.decompressobj()
+    try:
+        rows = msgpack.unpackb(unzip.decompress(data, UNPACKED_BYTES_MAX))
+    except (zlib.error, ValueError, TypeError, msgpack.UnpackException):
+        rows = None
+    if len(data) > STORED_BYTES_MAX or not unzip.eof or not isinstance(rows, list):
+        raise HandlerError("the worker's declarations are damaged or too large")
+    return rows
+
+
+def _digest(data: bytes) -> bytes:
+    return hashlib.blake2b(data, digest_size=DIGEST_BYTES).digest()
