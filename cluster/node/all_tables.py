@@ -9,6 +9,7 @@ from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.handlers.labels_table import LabelsTable
 from quorate.cluster.node.limits.limits_table import LimitsTable
 from quorate.cluster.node.members.cluster_version import VersionTable
+from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
@@ -32,4 +33,5 @@ def new_tables() -> list[Table]:
         permits,
         permits.pauses,
         AliasTable(),
+        WorkersTable(),
     ]

@@ -11,6 +11,7 @@ from collections.abc import Callable, Sequence
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.handlers.absent_handlers import AbsentHandlers
 from quorate.cluster.node.limits.drains import drained_nodes
 from quorate.cluster.node.load.backlog_counts import LaneLoad
@@ -18,8 +19,9 @@ from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.cluster_version import RELEASES
 from quorate.cluster.node.members.node_news import KEYS_MAX, PROGRESS_MAX, NodeNews, encode_news
 from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
-from quorate.cluster.node.task_status.task_reports import TaskReports
 from quorate.cluster.node.topics.topic_chores import TopicChores
+from quorate.cluster.node.workers.hosted_workers import HostedWorkers
+from quorate.cluster.node.workers.worker_news import with_workers
 from quorate.cluster.values.task import ProgressView
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.executor import ExecutorError, ExecutorStatistics
@@ -33,6 +35,7 @@ class Housekeeping:
 
     Args:
         context: The parts that the whole node shares. The status is broadcast over the ledger's connections.
+        workers: The workers whose figures are added to the node's.
         absent: Remembers the handlers that remote workers had before this node restarted, until they are loaded again.
         flow: The thread that dispatches tasks to the executor.
         reports: The progress reports of running tasks.
@@ -42,6 +45,7 @@ class Housekeeping:
     def __init__(
         self,
         context: NodeContext,
+        workers: HostedWorkers,
         absent: AbsentHandlers,
         flow: FlowThread,
         reports: TaskReports,
@@ -51,6 +55,7 @@ class Housekeeping:
         chores: Sequence[Callable[[], None]],
     ) -> None:
         self._context = context
+        self._workers = workers
         self._absent = absent
         self._flow = flow
         self._reports = reports
@@ -79,10 +84,10 @@ class Housekeeping:
                 raise ExecutorError(f"the executor has stopped: {self._context.executor.failure}")
             self._context.limits.apply(self._context.executor)
             self._absent.update()
-            status = self._status()
+            status = with_workers(self._status(), self._workers.agents)
             self._context.ledger.broadcast_status(encode_news(status), immediately=status.has_resumed != had_resumed)
             had_resumed = status.has_resumed
-            self._backlog.count([status, *self._context.others.refresh()])
+            self._backlog.count([status, *self._context.others.refresh(status)])
             for chore in self._chores:
                 chore()
 

@@ -10,7 +10,7 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
@@ -24,11 +24,12 @@ from quorate.cluster.node.recovery.founding import voters_to_join
 from quorate.cluster.node.recovery.markers import why_outdated
 from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
+from quorate.cluster.node.workers.worker_service import Authorize, worker_service, wrong_token
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
-from quorate.executor.internal_api import needs_linux
+from quorate.executor.internal_api import Access, needs_linux
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05
@@ -111,11 +112,11 @@ class Node(NodeApi):
             core.handlers.check_guarantees()
             if settings.workers_listen is not None:
                 self._remote_leases.set()
-            core.handlers.listen_for_workers()
+            core.handlers.listen_for_workers(self._service_for)
             core.limits.apply(core.executor)
             core.handlers.set_disabled(core.limits.state().paused_names(Kind.SOURCE))
             core.handlers.start()
-            core.labels.start(core.ledger, core.executor)
+            core.labels.start(core.ledger, core.executor, core.workers.labels)
             parts.start()
             self._is_started.set()
         except BaseException:
@@ -126,6 +127,13 @@ class Node(NodeApi):
             if self._parts is not None:
                 self._parts.stop_producers()
             raise
+
+    def worker_service(self, authorize: Authorize) -> Any:
+        """Return the gRPC service to which workers connect. For internal use."""
+        return worker_service(self._core.workers, authorize)
+
+    def _service_for(self, access: Access) -> Any:
+        return self.worker_service(partial(wrong_token, access))
 
     def _find_voters(self) -> Sequence[str]:
         self._prepare_kafka()  # first, because it explains a missing ACL

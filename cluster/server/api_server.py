@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 import grpc
 
@@ -11,7 +12,7 @@ from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.rpc import quorate_pb2_grpc
 from quorate.cluster.server.call_threads import CallThreads
 from quorate.cluster.server.deferred_waits import DeferredWaits, WhenFinished
-from quorate.cluster.server.guard import Guard
+from quorate.cluster.server.guard import Guard, Refusal
 from quorate.cluster.server.health import health_service
 from quorate.cluster.server.servicer import Servicer
 from quorate.cluster.server.submit_server import SubmitServer
@@ -33,6 +34,7 @@ class ApiServer:
             port that was bound). None disables the submit port.
         await_majority: Waits for a Raft quorum, given a timeout, before an operator's change. None without Raft.
         when_finished: The node's method of that name. Without it, each waiting call occupies a thread.
+        worker_service: The node's method of that name, or None to accept no workers.
     """
 
     def __init__(
@@ -44,6 +46,7 @@ class ApiServer:
         submits_at: tuple[str, int] | None = None,
         await_majority: Callable[[float], None] | None = None,
         when_finished: WhenFinished | None = None,
+        worker_service: Callable[[Callable[[Any], Refusal | None]], Any] | None = None,
     ) -> None:
         self._address = address
         self._guard = guard or Guard()
@@ -57,6 +60,8 @@ class ApiServer:
         self._server = grpc.server(self._threads, options=SERVER_OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
         self._server.add_generic_rpc_handlers((health_service(is_ready, self._health_thread),))
+        if worker_service is not None:
+            self._server.add_generic_rpc_handlers((worker_service(self._guard.worker_refusal),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)
 
     def start(self) -> None:

@@ -22,6 +22,8 @@ from quorate.executor.internal_api import ReloadedFile, RenewedCredentials, is_l
 SCHEME = "Bearer "
 METHOD_PREFIX = "/quorate.v1.Quorate/"
 
+Refusal = tuple[grpc.StatusCode, str]
+
 _log = logging.getLogger(__name__)
 
 
@@ -84,7 +86,11 @@ class Guard:
     def interceptors(self) -> list[grpc.ServerInterceptor[Any, Any]]:
         return [_TokenCheck(self)] if self.callers else []
 
-    def refusal(self, call: str, token: str) -> tuple[grpc.StatusCode, str] | None:
+    def worker_refusal(self, metadata: Any) -> Refusal | None:
+        """Like `refusal`, for the connection of a worker with this gRPC metadata."""
+        return self.refusal("Work", _token_in(metadata))
+
+    def refusal(self, call: str, token: str) -> Refusal | None:
         """Return the status code and message that refuse the call, or None if `token` ("" for none) permits it."""
         needed = needed_role(call)
         if needed is Role.ANYONE or not self.callers:
@@ -113,9 +119,13 @@ class _TokenCheck(grpc.ServerInterceptor):  # type: ignore[type-arg]  # generic 
         method = str(handler_call_details.method)
         if not method.startswith(METHOD_PREFIX):
             return continuation(handler_call_details)
-        header = str(dict(handler_call_details.invocation_metadata).get("authorization", ""))
-        refusal = self._guard.refusal(method.removeprefix(METHOD_PREFIX), header.removeprefix(SCHEME))
+        token = _token_in(handler_call_details.invocation_metadata)
+        refusal = self._guard.refusal(method.removeprefix(METHOD_PREFIX), token)
         return continuation(handler_call_details) if refusal is None else _refusing_handler(*refusal)
+
+
+def _token_in(metadata: Any) -> str:
+    return str(dict(metadata).get("authorization", "")).removeprefix(SCHEME)
 
 
 def _unauthenticated_message(token: str) -> str:

@@ -69,6 +69,7 @@ class Node:
         directory = SimpleNamespace(
             has_waiters=world.scenario.seed % 3 == 2,
             has=world.handlers.__contains__,
+            on_workers=(),
             limits={name: {tuple(each.limits)} for name, each in world.handlers.items()},
         )
         settings = SimpleNamespace(prefix=PREFIX, name=name, listen=name, guarantee=Guarantee.AT_LEAST_ONCE, cache_mb=1)
@@ -77,9 +78,12 @@ class Node:
             "timings": Timings(check_for_s=2.5),
             "ledger": self.keys,
             "executor": self.workers,
+            "links": self.keys,
+            "has_worker": lambda _handler: False,
+            "directory": lambda: directory,
             "limits": SimpleNamespace(rules=lambda: world.rules, state=LimitsState),
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT),
-            "others": SimpleNamespace(directory=lambda: directory, are_upgraded=True, older_than=lambda _version: []),
+            "others": SimpleNamespace(are_upgraded=True, older_than=lambda _version: []),
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
         tables = {"cancels": self.keys.cancels, "orders": self.keys.orders, "permits": self.keys.permits}
@@ -89,6 +93,7 @@ class Node:
         self.life, self._deliveries = self.flow._tasks.life, Deliveries(world.ledger.machine)
         self.life.handle = self._handle
         self.keys.on_change = self.flow.ledger_changed
+        self.keys.cancels.on_change, self.keys.permits.on_change = self.inbox.wake, self.flow.permits_changed
         Searcher(world, self)
         self.keys.table.on_change = self.keep_soon
         world.after(0.0, self._chores, self)

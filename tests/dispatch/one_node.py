@@ -146,6 +146,11 @@ class State:
     def peers(self) -> list[str]:
         return ["peer"]
 
+    def is_for_workers(self, handler: str) -> bool:
+        return False
+
+    has_worker = is_for_workers
+
     def is_paused(self, queue: QueueId) -> bool:
         rules = self.rules
         return queue.handler in rules.paused or queue.tenant in rules.paused_tenants or queue.kind in self.paused_kinds

@@ -189,6 +189,7 @@ def _serve(
         submits_at=settings.submits_at,
         await_majority=running.await_majority,
         when_finished=running.when_finished,
+        worker_service=running.worker_service,
     )
     web = _web_server(settings, timings, running, guard) if settings.probes else None
     try:

@@ -121,5 +121,5 @@ class QueueApi:
         for reply in replies_by_node.values():
             collector.add(reply.tasks, reply.stop)  # `stop` is where the node cut its list short, if it did
         # A node counts as live while it has an open session in the ledger.
-        live_nodes = {session.node for session in components.ledger.sessions() if session.open}
+        live_nodes = {each.node for each in components.ledger.sessions() if each.open and not each.is_guest}
         return collector.page(is_complete=live_nodes <= replies_by_node.keys())

@@ -21,10 +21,11 @@ from typing import Any, NamedTuple
 from quorate.cluster.node.cancels.cancelled_tasks import CancelledTasks, CancelReport
 from quorate.cluster.node.cancels.cancels_table import CancelRequest, CancelsState, CancelsTable, acknowledge
 from quorate.cluster.node.cancels.recent_runs import RecentRuns
+from quorate.cluster.node.interfaces import AnyExecutor, SessionLedger
 from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR
 from quorate.cluster.node.lifecycle.task_life import TaskLife
-from quorate.consensus import KeyService, Outcome
-from quorate.executor import Executor, ExecutorStopped, Task
+from quorate.consensus import Outcome
+from quorate.executor import ExecutorStopped, Task
 
 KILL_AFTER_S = 1.0  # lets the handler clean up first
 REPORT_TIMEOUT_S = 5.0
@@ -47,11 +48,17 @@ class CancelReporter:
         ledger: This node's access to the ledger.
         executor: Runs this node's tasks.
         life: Tracks the tasks in flight.
-        wake: Wakes the flow thread.
+        wake: Wakes the flow thread. The caller also does that when the table changes.
     """
 
     def __init__(
-        self, table: CancelsTable, ledger: KeyService, executor: Executor, life: TaskLife, *, wake: Callable[[], None]
+        self,
+        table: CancelsTable,
+        ledger: SessionLedger,
+        executor: AnyExecutor,
+        life: TaskLife,
+        *,
+        wake: Callable[[], None],
     ) -> None:
         self._table = table
         self._ledger = ledger
@@ -65,7 +72,6 @@ class CancelReporter:
         self._reported = (0, 0)  # the session, and the number of the newest cancellation that it has reported
         self._retry_at = 0.0
         self._state = CancelsState()  # this turn's snapshot of the table
-        table.on_change = wake
 
     def unwanted(self) -> Mapping[int, CancelRequest]:
         """Return the keys that are being cancelled, from this turn's snapshot."""

@@ -280,7 +280,13 @@ class NodeState(Protocol):
         """Return the keys in flight that came from this partition or borrowed batch."""
 
     def peers(self) -> Collection[str]:
-        """Return the addresses of the connected nodes."""
+        """Return the addresses of the connected nodes, and this node's own if it has workers."""
+
+    def is_for_workers(self, handler: str) -> bool:
+        """Return whether any worker of the cluster has declared the handler, even one that has left."""
+
+    def has_worker(self, handler: str) -> bool:
+        """Return whether a worker that is connected to this node has the handler."""
 
     def is_paused(self, queue: QueueId) -> bool: ...
 

@@ -59,11 +59,11 @@ Purpose = Subqueue | OverflowHead | UnreadDependents | Partition | BorrowedBodie
 class Rereads:
     """Creates read requests, and remembers the purpose of each one until it is answered."""
 
-    def __init__(self, index: Index, sweep: Sweep) -> None:
+    def __init__(self, index: Index, sweep: Sweep, first_number: int = 1) -> None:
         self._index = index
         self._sweep = sweep
         self._open: dict[int, Purpose] = {}  # by request number
-        self._numbers = count(1)
+        self._numbers = count(first_number)
         self._resume_s = 0.0  # after a failed read, `plan` requests nothing until this time
 
     def loans(self) -> list[RawRecords]:

@@ -83,7 +83,8 @@ class TaskQueues:
     Args:
         cache_bytes: The size of the index's cache of record contents, or *bodies*. Bodies that do not fit are read from
             Kafka again when they are needed.
-        first_loan: The number from which this node numbers its requests for loans. It must differ between processes.
+        first_loan: The number from which this node numbers its requests for loans and rereads. It must differ between
+            processes.
 
     Attributes:
         summary: The numbers of unfinished tasks, updated periodically. Any thread may read it.
@@ -95,6 +96,7 @@ class TaskQueues:
         needs_copy: See `Sweep.needs_copy`.
         copied: See `Sweep.copied`.
         ran: See `Dispatcher.correct`.
+        offered_handlers: See `Borrower.offered_handlers`.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
@@ -109,7 +111,7 @@ class TaskQueues:
         self._wall_ms = 0
         self._is_connected = False
         self._build_queues(cache_bytes, first_loan)
-        self._build_delivery()
+        self._build_delivery(first_loan)
         self._review = Review(self._review_queues)
         self.requeue_successors = self._ordering.requeue_successors
         self.watched = self._dependents.watched
@@ -118,6 +120,7 @@ class TaskQueues:
         self.needs_copy = self._sweep.needs_copy
         self.copied = self._sweep.copied
         self.ran = self._dispatcher.correct
+        self.offered_handlers = self._borrower.offered_handlers
 
     def _build_queues(self, cache_bytes: int, first_loan: int) -> None:
         """Build the parts in which tasks wait, and the holds."""
@@ -137,12 +140,12 @@ class TaskQueues:
         self._reason_counts = ReasonCounts(self._index, self._holds, node)
         self._dispatcher = Dispatcher(available.has_tasks)
 
-    def _build_delivery(self) -> None:
+    def _build_delivery(self, first_reread: int) -> None:
         """Build the parts through which tasks leave their queues."""
         index, ledger, node, instruct = self._index, self._ledger, self._node, self._out.append
         self._lender = Lender(index, ledger, node, self._holds.withholds)
         self._sweep = Sweep(index, self._parked, self._ordering, ledger, node, self._lender.is_busy, self.counters)
-        self._rereads = Rereads(index, self._sweep)
+        self._rereads = Rereads(index, self._sweep, first_reread)
         self._upkeep = Upkeep(index, self._parked, self._ordering, self._lender, ledger, node)
         self._delivery = Delivery(
             index=index,
@@ -286,6 +289,15 @@ class TaskQueues:
         if count:
             self._delivery.deliver(records.only(range(min(count, len(records.offsets)))))
         return self._take_instructions()
+
+    def adopt(self, queue: QueueId, key: bytes, value: bytes, *, is_running: bool) -> RawRecords:
+        """Count a worker's task as delivered, although its previous host has done that. Return its record."""
+        self._refresh_rules()
+        record = RawRecords(self._borrower.adopt(queue), [key], [value], [0], must_claim=True)
+        self._in_flight.add(queue, 1)
+        if is_running:
+            self._limiting.adopt(record)
+        return record
 
     def complete(self, origin: RecordOrigin, offsets: Sequence[int]) -> list[Instruction]:
         """Record that delivered tasks are finished."""

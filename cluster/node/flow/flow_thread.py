@@ -12,7 +12,7 @@ Two objects do the work, and this module passes tasks between them. `TaskQueues`
 which to start or lend. It does no I/O, but returns instructions, which `_execute` carries out. `TasksInFlight` follows
 each task that starts here until its record is *settled*: either completed, or given back to its queue.
 
-The ledger's connections also carry the messages between nodes.
+Each worker that is connected to the node has a flow thread too (`workers/`).
 """
 
 from __future__ import annotations
@@ -21,7 +21,8 @@ import logging
 import secrets
 import threading
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
@@ -63,7 +64,7 @@ from quorate.cluster.node.flow.inbox import (
     Running,
     Signal,
 )
-from quorate.cluster.node.flow.node_state import WAITING_STATES, NodeContext
+from quorate.cluster.node.flow.node_state import WAITING_STATES, FlowContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.instructions import Complete
@@ -120,27 +121,32 @@ class FlowThread:
             of its worker pools, and its share of each cluster-wide limit.
     """
 
+    tick_s = TICK_S
+
     def __init__(
         self,
-        context: NodeContext,
+        context: FlowContext,
         scanner: LogScanner,
         producer: TaskProducer,
         inbox: FlowInbox,
         history: HistoryBuffer,
+        *,
+        first_number: int | None = None,
     ) -> None:
+        """`first_number` is that of the first request for a loan or a reread. By default, it is a random one."""
         self._context = context
         self._scanner = scanner
         self._inbox = inbox
         self._tasks = tasks = TasksInFlight(context, producer, inbox, history)
         cache_bytes = context.settings.cache_mb << 20
-        first_loan = secrets.randbits(60)  # requests to borrow tasks are numbered from here, uniquely per process
+        first_loan = first_number or secrets.randbits(60)
         self._queues = TaskQueues(context.ledger, tasks.state, cache_bytes=cache_bytes, first_loan=first_loan)
         self._queues.counters.update(dict.fromkeys(COUNTERS, 0))
         # Writes the records of `Copy` instructions to the task topic, and retries until Kafka has them.
         self._copies: ReliableStore[Copy] = ReliableStore(producer, inbox.wake, self._queues.needs_copy)
         # These methods of `TasksInFlight` are exposed here for other threads.
-        self.retried = tasks.retried  # returns the number of retries by handler
-        self.died = tasks.died  # returns the number of dead-lettered tasks by handler
+        self.retried: Callable[[], Mapping[str, int]] = tasks.retried  # by handler
+        self.died: Callable[[], Counter[str]] = tasks.died  # the dead-lettered tasks by handler
         self.keys_in_flight = tasks.keys
         self.is_running = tasks.is_task_running
         self.envelope = tasks.envelope  # returns the decoded record of a task in flight
@@ -149,7 +155,6 @@ class FlowThread:
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self._permits = tasks.state.permits
-        context.permits.on_change = lambda: inbox.wake() if self._queues.waits_for_limits else None
         inbox.can_wait = tasks.can_wait
         self._turn_lock = threading.Lock()
         self._has_tenants = self._is_connected = False
@@ -157,10 +162,9 @@ class FlowThread:
         self._thread = WatchedThread("flow", self._run, context.failed, inbox.wake, STOP_S)
         self.stop = self._thread.stop
 
-    def start(self, delayer: DueSource, connection: LeaderContact) -> None:
+    def start(self, delayer: DueSource | None, connection: LeaderContact) -> None:
+        """Start the thread. Without a `delayer`, nothing may call `offer_due`."""
         self._delayer, self._connection = delayer, connection
-        self._context.limits.on_change = self._inbox.wake
-        self._context.ledger.on_message = lambda peer, data: self._inbox.put(PeerMessage(peer, data))
         self._thread.start()
 
     @property
@@ -196,6 +200,10 @@ class FlowThread:
     def ledger_changed(self) -> None:
         """Take a turn if a task has finished that a successor or a dependent waits for."""
         if self._queues.has_news():
+            self._inbox.wake()
+
+    def permits_changed(self) -> None:
+        if self._queues.waits_for_limits:
             self._inbox.wake()
 
     def offer_due(self, records: RawRecords) -> None:
@@ -243,7 +251,7 @@ class FlowThread:
         """Return how long to wait for an item: one tick, unless the queues or the tasks need a turn sooner."""
         idle_tick_s = IDLE_TICK_S if now < self._active_at + QUIET_TICK_S else QUIET_TICK_S
         is_busy = len(self._tasks) > len(self._tasks.gathering.outcomes) or self.waiting
-        tick_s = TICK_S if is_busy else idle_tick_s
+        tick_s = self.tick_s if is_busy else idle_tick_s
         return self._tasks.wait_s(now, self._queues.wait_s(now, tick_s, self._may_start()))
 
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
@@ -267,7 +275,7 @@ class FlowThread:
             free_bytes = IN_FLIGHT_BYTES_MAX - tasks.life.in_flight_bytes.total()
             self._execute(queues.dispatch(tasks.capacity(), free_bytes, now, wall_ms), now)
         # Marks may be delayed to batch them, unless a caller on any node or a partition handover is waiting for them.
-        has_waiters = now < self._waiters_expected_until or self._context.others.directory().has_waiters
+        has_waiters = now < self._waiters_expected_until or self._context.directory().has_waiters
         tasks.turn(now, has_mark_waiters=has_waiters or queues.is_handing_over, has_backlog=bool(self.waiting))
         self._report_settled(now)  # dispatching and `tasks.turn` may have settled more records
         self._execute(queues.turn(now, wall_ms, is_connected=self._is_connected), now)
@@ -365,7 +373,7 @@ class FlowThread:
         tasks = self._tasks
         match instruction:
             case Send(peer=peer, data=data):
-                self._context.ledger.send(peer, data)
+                self._context.links.send(peer, data)
             case Propose(command=command):  # a command for the ledger, whose result is not needed
                 self._context.ledger.command_future(command)
             case RequestPermits(number=number, command=command):
@@ -383,6 +391,7 @@ class FlowThread:
             case Reread():  # read records from Kafka again
                 self._scanner.reread(instruction)
             case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):  # answers `offer_due`
+                assert self._delayer is not None
                 if is_finished:
                     self._delayer.complete(origin, offsets)
                 else:

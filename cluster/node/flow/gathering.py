@@ -116,6 +116,10 @@ class Gathering:
             if record.task.key in self._awaited_until:
                 self._learn(record.task.handler, now)
 
+    def remembers(self, keys: Sequence[int]) -> bool:
+        """Return whether any of these tasks has recently succeeded here. Any thread may call this."""
+        return not (self._recent_handlers.keys().isdisjoint(keys) and self._older_handlers.keys().isdisjoint(keys))
+
     def can_wait(self, record: Record, now: float) -> bool:
         """Return whether a task's success may be gathered. Any thread may call this.
 

@@ -14,6 +14,7 @@ from quorate.cluster.node.cancels.cancel_answer import unacknowledged_sessions
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.interfaces import AnyExecutor, Links, SessionLedger
 from quorate.cluster.node.lifecycle.live_task import State
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
@@ -21,6 +22,7 @@ from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
+from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
@@ -43,11 +45,14 @@ WAITING_STATES = {
 }
 
 
-class NodeContext(Protocol):
-    """The parts of a node that most other parts work with. `LocalParts` constructs them.
+class FlowContext(Protocol):
+    """The parts that a flow thread works with: that of the node itself, or that of a worker's agent.
 
     Attributes:
-        ledger: This node's access to the ledger.
+        ledger: The ledger, under the session that claims the tasks.
+        links: Carries the messages about loans.
+        has_worker: Returns whether a connected worker of this node has a handler.
+        directory: Returns the handlers of all other nodes and workers.
         limits: The limits and rules that operators have set.
         labels: Knows the lane of each handler.
         others: The latest status of the other nodes, and the handlers that they have.
@@ -59,15 +64,38 @@ class NodeContext(Protocol):
 
     settings: NodeSettings
     timings: Timings
-    ledger: KeyService
-    executor: Executor
+    links: Links
     limits: LimitsInForce
     labels: ClusterLabels
     others: OtherNodes
     cancels: CancelsTable
     orders: OrderTable
     permits: PermitsTable
-    failed: Failed
+
+    @property
+    def has_worker(self) -> Callable[[str], bool]: ...
+
+    @property
+    def directory(self) -> Callable[[], HandlerDirectory]: ...
+
+    @property
+    def failed(self) -> Failed: ...
+
+    @property
+    def ledger(self) -> SessionLedger: ...
+
+    @property
+    def executor(self) -> AnyExecutor: ...
+
+
+class NodeContext(FlowContext, Protocol):
+    """The parts of a node that most other parts work with. `LocalParts` constructs them."""
+
+    @property
+    def ledger(self) -> KeyService: ...
+
+    @property
+    def executor(self) -> Executor: ...
 
 
 class LiveNodeState:
@@ -78,7 +106,7 @@ class LiveNodeState:
         lost: Returns the dependencies that will never finish or be retried.
     """
 
-    def __init__(self, context: NodeContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
+    def __init__(self, context: FlowContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
         self._context = context
         self._handlers = context.executor.handlers
         self._terms = terms
@@ -112,12 +140,12 @@ class LiveNodeState:
         """Return the handler's `limits` option, from another node if this one does not have the handler."""
         if (declared := self._handlers.get(handler)) is not None:
             return declared.limits
-        versions = list(self._context.others.directory().limits.get(handler, ()))
+        versions = list(self._context.directory().limits.get(handler, ()))
         return (versions[0] or ()) if len(versions) == 1 else ()
 
     def knows_limits(self, handler: str) -> bool:
         """Return whether all other nodes that have the handler are known to declare just these `limits`."""
-        return set(self._context.others.directory().limits.get(handler, ())) == {tuple(self.limits(handler))}
+        return set(self._context.directory().limits.get(handler, ())) == {tuple(self.limits(handler))}
 
     def limit(self, kind: Kind, handler: str) -> int | None:
         return self._context.limits.state().value(kind, handler)
@@ -152,8 +180,13 @@ class LiveNodeState:
         return not self._context.permits.is_unused or self._context.others.are_upgraded
 
     def peers(self) -> Collection[str]:
-        """Return the addresses of the nodes that this node is connected to."""
-        return self._context.ledger.linked()
+        return self._context.links.linked()
+
+    def is_for_workers(self, handler: str) -> bool:
+        return handler in self._context.directory().on_workers
+
+    def has_worker(self, handler: str) -> bool:
+        return self._context.has_worker(handler)
 
     def is_paused(self, queue: QueueId) -> bool:
         """Return whether an operator has paused the queue's handler, lane or tenant."""
@@ -178,7 +211,7 @@ class LiveNodeState:
         # `misfit` returns why the arguments do not match the parameters, or None if they match.
         if queue.call is None or misfit(declared.parameters, *queue.call) is None:
             return True
-        versions = self._context.others.directory().parameters(queue.handler)
+        versions = self._context.directory().parameters(queue.handler)
         fits_another_version = any(misfit(parameters, *queue.call) is None for parameters in versions)
         return not fits_another_version
 
@@ -187,7 +220,7 @@ class LiveNodeState:
         rules = self.rules
         if queue.handler not in rules.renames or queue.handler in rules.paused:
             return None
-        directory = self._context.others.directory()
+        directory = self._context.directory()
         rename = rules.new_name(queue.handler, lambda name: name in self._handlers or directory.has(name))
         return None if rename is None else (rename, self._context.labels.lane_for(rename.new, queue.kind).value)
 

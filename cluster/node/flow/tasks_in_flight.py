@@ -21,9 +21,9 @@ from quorate.cluster.node.cancels.cancel_reporter import CancelReporter
 from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.flow.gathering import GATHERED_MAX, Gathering
 from quorate.cluster.node.flow.inbox import FlowInbox, successes_of
-from quorate.cluster.node.flow.node_state import LiveNodeState, NodeContext
+from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.node.lifecycle.events import CancelsChanged, PermitsGranted, Revoked, Stopping
+from quorate.cluster.node.lifecycle.events import CancelsChanged, PermitsGranted, Revoked, RunAdopted, Stopping
 from quorate.cluster.node.lifecycle.instructions import ReturnPermits
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
 from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR, Record, State
@@ -49,7 +49,7 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the state machine to the executor, the ledger and Kafka.
 
-    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin`, `keys` and `can_wait`.
+    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin`, `keys`, `has_seen` and `can_wait`.
 
     Attributes:
         life: The state machine.
@@ -62,7 +62,7 @@ class TasksInFlight:
     """
 
     def __init__(
-        self, context: NodeContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
+        self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
     ) -> None:
         settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
         self._executor = executor
@@ -131,6 +131,13 @@ class TasksInFlight:
     def keys(self, count: int) -> list[int]:
         """Return up to `count` keys in flight, the oldest first."""
         return list(islice(tuple(self.life.keys()), count))  # the copy is atomic
+
+    def has_seen(self, keys: Sequence[int]) -> bool:
+        """Return whether any of these tasks is in flight here, or has recently succeeded here."""
+        return not self.life.keys().isdisjoint(keys) or self.gathering.remembers(keys)
+
+    def adopt(self, run: RunAdopted, now: float) -> None:
+        self._driver.handle(run, now)
 
     def apply_cancellations(self, now: float) -> None:
         """Apply changes in the set of cancelled tasks.

@@ -8,7 +8,7 @@ when it is enabled again.
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
 
@@ -29,7 +29,7 @@ from quorate.executor import (
     of_libraries,
     of_services,
 )
-from quorate.executor.internal_api import PluginDirectory, entry_points
+from quorate.executor.internal_api import Access, PluginDirectory, entry_points
 
 
 def sources_of(settings: NodeSettings) -> list[Source]:
@@ -83,14 +83,15 @@ class NodeHandlers:
             except HandlerError as error:
                 raise SettingsError(f"the cluster's guarantee is '{self._guarantee}', but {error}") from error
 
-    def listen_for_workers(self) -> None:
-        """Listen for remote workers, if `workers_listen` is set."""
+    def listen_for_workers(self, service: Callable[[Access], object] | None = None) -> None:
+        """Listen for remote workers, if `workers_listen` is set. `service` creates the one for those with sessions."""
         settings = self._settings
         if settings.workers_listen is None:
             return
-        from quorate.executor.rpc import Access, read_token  # imported only if remote workers are used
+        from quorate.executor.rpc import read_token  # imported only if remote workers are used
 
-        access = Access(token=read_token(settings.workers_token_file))
+        token_file = settings.workers_token_file
+        access = Access(token=None if token_file else read_token(None), token_file=token_file)
         if settings.tls_dir is not None:
             tls = TlsFiles.of_node(settings.tls_dir, settings.listen)
             access = replace(access, ca=tls.ca, certificate=tls.certificate, key=tls.key)
@@ -100,6 +101,7 @@ class NodeHandlers:
             insecure=settings.insecure,
             # Reject a worker if one of its handlers cannot provide the guarantee that applies to it.
             admit=partial(Handler.promises, default=self._guarantee),
+            services=[] if service is None else [service(access)],
         )
 
     def start(self) -> None:

@@ -161,6 +161,14 @@ def _weighted_mean(values: Sequence[float], weights: Sequence[int]) -> float:
     return sum(value * weight for value, weight in zip(values, weights, strict=True)) / sum(weights)
 
 
+def is_storable(label: Label) -> bool:
+    """Return whether the table accepts a label. One that it refuses would fail the whole command."""
+    try:
+        return bool(_label(_row(label)))
+    except CommandRefused:
+        return False
+
+
 def _row(label: Label) -> list[Any]:
     return [
         label.handler,

@@ -37,8 +37,8 @@ class MissingHandlers:
         self._backlog = backlog
 
     def is_known(self, handler: str) -> bool:
-        """Return whether this node or another one has the handler."""
-        return handler in self._local_handlers or self._others.directory().has(handler)
+        """Return whether any node has the handler, or any worker has declared it."""
+        return handler in self._local_handlers or self._others.directory().knows(handler)
 
     @property
     def counters(self) -> dict[str, int]:

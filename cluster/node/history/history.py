@@ -12,7 +12,8 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain, starmap
 
 from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, parse_cursor
@@ -43,7 +44,10 @@ class TaskHistory:
         history_buffer: HistoryBuffer,
         node: str,
         is_kept: bool,
+        of_workers: Callable[[], Iterable[tuple[str, HistoryBuffer]]] = tuple,
     ) -> None:
+        """`of_workers` returns the name and the buffer of each worker of this node."""
+        self._of_workers = of_workers
         self._kafka = kafka
         self._topic = history_topic(prefix)
         self._producer = producer
@@ -56,10 +60,11 @@ class TaskHistory:
     def store(self) -> None:
         """Write to Kafka the runs that have ended since the last call."""
         with self._store_lock:
-            runs, left_out = self._history_buffer.take()
-            self.counters["history_runs"] += len(runs)
-            self.counters["history_left_out"] += left_out
-        for block in encode_blocks(self._node, runs, left_out):
+            buffers = (self._node, self._history_buffer), *self._of_workers()
+            taken = [(name, *buffer.take()) for name, buffer in buffers]
+            self.counters["history_runs"] += sum(len(runs) for _, runs, _ in taken)
+            self.counters["history_left_out"] += sum(left_out for _, _, left_out in taken)
+        for block in chain.from_iterable(starmap(encode_blocks, taken)):
             self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
 
     def cancelled(self, keys: Sequence[int]) -> None:

@@ -26,6 +26,21 @@ class RecordsArrived:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RunAdopted:
+    """A worker has moved here with a run that its previous host started, and that may have ended since.
+
+    Send this only while the ledger has the claim `attempt` of `session`, and only after `SessionOpened`. `is_stopped`
+    says that the run was told to stop.
+    """
+
+    record: Record
+    attempt: int
+    session: int
+    is_recovered: bool
+    is_stopped: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ClaimAnswered:
     """The answers to `Claim`.
 
@@ -176,6 +191,7 @@ class Tick:
 
 Event = (
     RecordsArrived
+    | RunAdopted
     | ClaimAnswered
     | MarkAnswered
     | FailAnswered

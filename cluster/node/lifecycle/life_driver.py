@@ -21,6 +21,7 @@ from typing import assert_never
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.dependencies.dead_hooks import Hook, HookKeys, hook_envelope
 from quorate.cluster.node.history.history_buffer import LONG_S, NO_TIMES, HistoryBuffer
+from quorate.cluster.node.interfaces import AnyExecutor, SessionLedger
 from quorate.cluster.node.lifecycle.events import (
     CheckAnswered,
     ClaimAnswered,
@@ -69,8 +70,8 @@ from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_topic
-from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer, KeyService
-from quorate.executor import Answer, Executor, ExecutorFull, ExecutorStopped, Outcome, Status, Task
+from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer
+from quorate.executor import Answer, ExecutorFull, ExecutorStopped, Outcome, Status, Task
 
 LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
@@ -101,8 +102,8 @@ class LifeDriver:
 
     def __init__(
         self,
-        ledger: KeyService,
-        executor: Executor,
+        ledger: SessionLedger,
+        executor: AnyExecutor,
         life: TaskLife,
         retrying: RetryPlanner,
         store: ReliableStore[ToStore],

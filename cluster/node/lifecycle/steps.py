@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from quorate.cluster.node.lifecycle.events import RunAdopted
 from quorate.cluster.node.lifecycle.instructions import (
     AwaitPermits,
     Clear,
@@ -66,6 +67,17 @@ class Steps:
                 self._run_under_lease(task)
             else:
                 runs.append(record.task)
+
+    def adopt(self, run: RunAdopted) -> None:
+        """Add a task that is already running. A suspect's probation starts again."""
+        store, record, key = self._store, run.record, run.record.task.key
+        task = store.tasks[key] = LiveTask(key, record, _RUNNING, run.attempt, run.session)
+        task.is_recovered, task.is_stopped = run.is_recovered, run.is_stopped
+        task.is_being_cancelled = key in store.cancelling
+        if record.suspicion.group:
+            store.probation.admitted[key] = record.suspicion.group
+        if record.suspicion.deaths:
+            store.wait(task, _RUNNING, store.now + probation_s(record.suspicion))
 
     def _run_under_lease(self, task: LiveTask) -> None:
         """Start a run that needs no claim, but must end with this node's lease. Without a lease, wait for a claim."""

@@ -41,6 +41,7 @@ from quorate.cluster.node.lifecycle.events import (
     RecordsArrived,
     ReleaseAnswered,
     Revoked,
+    RunAdopted,
     RunsEnded,
     RunsSucceeded,
     SessionOpened,
@@ -182,6 +183,9 @@ class TaskLife:
                 self._apply(FailAnswered, event.keys, event.owns)
             case DoubtAnswered():
                 self._apply(DoubtAnswered, event.keys, (key in event.doubted for key in event.keys))
+            case RunAdopted():
+                self.in_flight_bytes[event.record.origin.queue.handler] += len(event.record.value)
+                self._steps.adopt(event)
             case Tick():
                 self._tick()
             case Cleared():

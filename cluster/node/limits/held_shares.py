@@ -16,12 +16,13 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from quorate.cluster.node.interfaces import SessionLedger
 from quorate.cluster.node.limits.fair_shares import ShareRequest
-from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Share, ShareRow
+from quorate.consensus import ConsensusError, NoQuorum, OutcomeUnknown, Share, ShareRow
 
 REQUEST_TIMEOUT_S = 2.0
 LEASE_REMAINING_MIN_S = 3.0  # with less of the lease left, other nodes may soon get these shares
@@ -43,7 +44,7 @@ class HeldShares:
     A `subject` is the name of a limit, such as `rate:send_mail`. In a `ShareRow`, it is the field `name`.
     """
 
-    def __init__(self, ledger: KeyService) -> None:
+    def __init__(self, ledger: SessionLedger) -> None:
         self._ledger = ledger
         self.session = 0
         self._shares: dict[str, Share] = {}  # as granted by the ledger, less what was returned since
@@ -68,16 +69,18 @@ class HeldShares:
                 return False
         return bool(session) and until_s - time.monotonic() >= LEASE_REMAINING_MIN_S
 
-    def resolve(self) -> bool:
+    def resolve(self, subjects: Collection[str] = ()) -> bool:
         """Try to get the result of the pending request, and return whether the next request may be sent.
 
-        In a new session, this also reads the shares that the session starts with.
+        In a new session, this also reads the shares that the session starts with. A worker that has moved to this node
+        may have one of each of the `subjects`.
         """
         self._fetch_pending_result()
         if self._pending is None and self._is_new_session:
             self._is_new_session = False
             # The last request may have been applied in the new session.
-            shares = {row.name: self._ledger.shares(row.name).get(self.session, NO_SHARE) for row in self._last_rows}
+            names = {*subjects, *(row.name for row in self._last_rows)}
+            shares = {name: self._ledger.shares(name).get(self.session, NO_SHARE) for name in names}
             self._shares = {name: share for name, share in shares.items() if share != NO_SHARE}
         return self._pending is None
 

@@ -5,21 +5,19 @@ Operators set them in the ledger. They apply to handlers and to lanes. A change 
 1. The ledger's thread updates `table`. That immediately replaces `rules()`, and sets the event `has_changed`.
 2. Another thread waits for that event and calls `apply`, which passes the new limits to the executor. From then on,
    `state()` includes the change. Every node logs it.
-
-A cluster-wide limit is divided among the nodes. This node's part is its *share*, which the executor enforces.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
+from quorate.cluster.node.limits.executor_limits import ExecutorLimits
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_table import LimitsState, LimitsTable
 from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.node.limits.totals import restrict_to_shares, totals_of
-from quorate.executor import Executor, Lane
+from quorate.executor import Executor
 
 LOGGED_MAX = 50  # a node that catches up on many changes logs only this many of the newest
 
@@ -42,9 +40,7 @@ class LimitsInForce:
         self.has_changed = threading.Event()
         self._max_backlog_s = max_backlog_s
         self._applied_changed = threading.Condition()
-        self._executor_lock = threading.Lock()
-        self._executor_state = self.applied  # like `applied`, but set as `apply` starts, so that `share` uses it too
-        self._shares: Mapping[str, int] = {}  # by limit, such as "total:HANDLER" or "rate:HANDLER"
+        self.own = ExecutorLimits()  # those of this node's executor
 
     def _replace_rules(self) -> None:
         self._rules = OperatorRules.of(self.table.state)
@@ -68,37 +64,13 @@ class LimitsInForce:
         state, before = self.table.state, self.applied
         if state.last_change_number == before.last_change_number:
             return
-        self._executor_state = state
-        self._update_executor(executor)
-        # Tasks that are already queued in the executor have passed the old rules. Have it hand back to the node those
-        # whose handler was paused or purged, or whose lane was purged, since the last call.
-        # Purges are compared as (name, time) pairs, so that a second purge of the same name counts as new.
-        purged = {kind: dict(state.purge_times(kind).items() - before.purge_times(kind).items()) for kind in Kind}
-        handlers = {*(state.paused_names(Kind.HANDLER) - before.paused_names(Kind.HANDLER)), *purged[Kind.HANDLER]}
-        lanes = set(purged[Kind.LANE])
-        tenants = state.paused_names(Kind.TENANT) - before.paused_names(Kind.TENANT)
-        if tenants or purged[Kind.TENANT]:
-            handlers |= set(executor.handlers)  # the executor does not know the tenants
-        if handlers or lanes:
-            executor.return_queued(handlers=handlers, lanes={Lane(lane) for lane in lanes})
+        self.own.apply(executor, state)
         with self._applied_changed:
             self.applied = state
             self._applied_changed.notify_all()
         for change in [one for one in state.history if one.number > before.last_change_number][-LOGGED_MAX:]:
             values = change.number, change.who, change.at_ms, *change.words(), change.value
             _log.info("limit_changed number=%d who=%s at_ms=%d what=%s subject=%s value=%s", *values)
-
-    def share(self, executor: Executor, shares: Mapping[str, int]) -> None:
-        """Set this node's shares of the cluster-wide limits. Any thread may call this."""
-        self._shares = shares
-        self._update_executor(executor)
-
-    def _update_executor(self, executor: Executor) -> None:
-        """Give the executor the per-node limits, lowered to this node's shares of the cluster-wide ones."""
-        with self._executor_lock:
-            state = self._executor_state
-            node_limits, cluster_limits = state.for_executor(), totals_of(state)
-            executor.tune(restrict_to_shares(node_limits, cluster_limits, self._shares))
 
     def await_applied(self, number: int, timeout_s: float) -> None:
         """Wait until the change with this number applies on this node, or until the timeout."""

@@ -21,13 +21,13 @@ import time
 from collections.abc import Mapping
 from typing import Protocol
 
+from quorate.cluster.node.interfaces import AnyExecutor, SessionLedger
+from quorate.cluster.node.limits.executor_limits import ExecutorLimits
 from quorate.cluster.node.limits.fair_shares import LocalUsage, ShareRequest, plan_share
 from quorate.cluster.node.limits.held_shares import HeldShares
-from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.limits.totals import RATE, RATE_UNITS, totals_of
 from quorate.cluster.watched_thread import Failed, OnDemandThread
-from quorate.consensus import KeyService
-from quorate.executor import Executor, ExecutorError
+from quorate.executor import ExecutorError
 
 POLL_S = 0.05  # the time between two rounds of planning
 ROTATION_S = 2.0  # if a total does not divide evenly, the remainder rotates among the nodes at this interval
@@ -51,7 +51,13 @@ class SharedTotals:
     """
 
     def __init__(
-        self, limits: LimitsInForce, ledger: KeyService, executor: Executor, flow: WaitingCounts, *, failed: Failed
+        self,
+        limits: ExecutorLimits,
+        ledger: SessionLedger,
+        executor: AnyExecutor,
+        flow: WaitingCounts,
+        *,
+        failed: Failed,
     ) -> None:
         self._limits = limits
         self._executor = executor
@@ -87,7 +93,7 @@ class SharedTotals:
         if not held.is_leased():
             self._apply(dict.fromkeys(totals, 0))
             return
-        if not held.resolve():  # the ledger's answer to the previous request is still unknown
+        if not held.resolve(totals):  # the ledger's answer to the previous request is still unknown
             return
         rotation = int(time.time() / ROTATION_S)
         task_counts = self._executor.use({_handler(subject) for subject in totals})

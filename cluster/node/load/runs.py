@@ -12,7 +12,7 @@ from typing import Any
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.load.run_history import RunHistory, RunTotals
 from quorate.cluster.values.views import HandlerRunsView, PeriodView, RunsView
-from quorate.executor import Executor, HandlerRuns
+from quorate.executor import HandlerRuns
 
 HANDLERS_MAX = 200  # reported by name; each costs a metrics system about forty series
 OTHERS = "(others)"
@@ -21,19 +21,19 @@ OTHERS = "(others)"
 class NodeRuns:
     """Builds the `RunsView`.
 
-    `submitted`, `retried` and `dead` (dead-lettered) return task counts by handler since the node started.
+    `runs`, `submitted`, `retried` and `dead` (dead-lettered) return counts by handler since the node started.
     """
 
     def __init__(
         self,
         node: str,
-        executor: Executor,
+        runs: Callable[[], Mapping[str, HandlerRuns]],
         submitted: Callable[[], Mapping[str, int]],
         retried: Callable[[], Mapping[str, int]],
         dead: Callable[[], Mapping[str, int]],
     ) -> None:
         self._node = node
-        self._executor = executor
+        self._runs = runs
         self._submitted = submitted
         self._retried = retried
         self._dead = dead
@@ -43,11 +43,11 @@ class NodeRuns:
         """Sample the totals if that is due. One thread calls this about once a second."""
         now_ms = wall_clock_ms()
         if self._history.is_due(now_ms):
-            self._history.update(RunTotals.of(self._executor.runs().values()), now_ms)
+            self._history.update(RunTotals.of(self._runs().values()), now_ms)
 
     def view(self, after_ms: int) -> RunsView:
         """Return the totals by handler, and the counts for each short period of time that began after `after_ms`."""
-        runs = self._executor.runs()
+        runs = self._runs()
         periods = self._history.periods(RunTotals.of(runs.values()), after_ms)
         return RunsView(
             node=self._node,

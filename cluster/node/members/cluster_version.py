@@ -26,11 +26,13 @@ LINK_PROTOCOL = 2  # spoken by nodes that support CLUSTER_VERSION
 LINK_PROTOCOL_0_4 = 3
 LINK_PROTOCOL_0_5 = 4  # the same for version 0.5
 LINK_PROTOCOL_0_6 = 5
+LINK_PROTOCOL_0_7 = 6
 # By release: the link protocol that its nodes speak, and the field of a node's status that lists older nodes.
 RELEASES = {
     "0.4": (LINK_PROTOCOL_0_4, "not_upgraded"),
     "0.5": (LINK_PROTOCOL_0_5, "before_0_5"),
     "0.6": (LINK_PROTOCOL_0_6, "before_0_6"),
+    "0.7": (LINK_PROTOCOL_0_7, "before_0_7"),
 }
 
 

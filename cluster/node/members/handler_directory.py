@@ -1,16 +1,18 @@
-"""The handlers that the other nodes have, according to their status reports.
+"""The handlers that the other nodes have, according to their status reports, and those of the workers.
 
 Nodes need not have the same handlers, or the same version of a handler. A version is known by its parameter list.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
-from typing import Self
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Self, TypeVar
 
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.executor import Handler, Limit
+
+Value = TypeVar("Value")
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +26,7 @@ class HandlerDirectory:
         has_waiters: Whether a caller has recently waited on another node for a task to finish.
         dead: The highest number of unsettled dead tasks that another node reports.
         limits: By handler, the named limits of each version, or None where they are unknown.
+        on_workers: The handlers that workers with sessions have declared, including workers that have left.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
@@ -32,6 +35,7 @@ class HandlerDirectory:
     has_waiters: bool = False
     dead: int = 0
     limits: Mapping[str, Collection[tuple[Limit, ...] | None]] = field(default_factory=dict)
+    on_workers: Collection[str] = ()
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
@@ -49,6 +53,31 @@ class HandlerDirectory:
         dead = max((news.dead for news in others), default=0)
         return cls(versions, modules, absent, any(news.has_waiters for news in others), dead, limits)
 
+    @classmethod
+    def of_workers(cls, live: Iterable[Handler], on_workers: Collection[str]) -> Self:
+        versions: dict[str, set[str | None]] = {}
+        modules: dict[str, set[str]] = {}
+        limits: dict[str, set[tuple[Limit, ...] | None]] = {}
+        for handler in live:
+            versions.setdefault(handler.name, set()).add(handler.parameters)
+            modules.setdefault(handler.name, set()).add(handler.module)
+            limits.setdefault(handler.name, set()).add(handler.limits)
+        return cls(versions, modules, limits=limits, on_workers=on_workers)
+
+    def with_workers(self, workers: HandlerDirectory) -> HandlerDirectory:
+        """Return this directory of nodes together with a result of `of_workers`."""
+        return replace(
+            self,
+            versions=_united(self.versions, workers.versions),
+            modules=_united(self.modules, workers.modules),
+            limits=_united(self.limits, workers.limits),
+            on_workers=workers.on_workers,
+        )
+
+    def knows(self, handler: str) -> bool:
+        """Like `has`, but also true if the handler's workers have all left."""
+        return handler in self.versions or handler in self.on_workers
+
     @property
     def handlers(self) -> Collection[str]:
         return self.versions.keys()
@@ -63,6 +92,14 @@ class HandlerDirectory:
     def limits_with(self, handler: str, local: Handler | None) -> list[tuple[Limit, ...] | None]:
         """Return the named limits of each version of a handler, beginning with this node's."""
         return [*([] if local is None else [local.limits]), *self.limits.get(handler, ())]
+
+
+def _united(
+    few: Mapping[str, Collection[Value]], many: Mapping[str, Collection[Value]]
+) -> Mapping[str, Collection[Value]]:
+    return (
+        {**many, **{name: {*each, *many.get(name, ())} for name, each in few.items()}} if few and many else few or many
+    )
 
 
 EMPTY_DIRECTORY = HandlerDirectory()

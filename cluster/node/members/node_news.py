@@ -10,7 +10,8 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any
+from itertools import accumulate
+from typing import Any, NamedTuple
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
 from quorate.cluster.node.load.work_left import RunTotals
@@ -31,7 +32,29 @@ NOTE_CHARACTERS_MAX = 100
 COUNTS_BYTES_MAX = 100_000
 LIMITS_BYTES_MAX = 40_000  # if the named limits need more, none are reported
 REASONS_BYTES_MAX = 40_000
+WORKERS_BYTES_MAX = 80_000
 _NO_TASKS = QueueCount("", "", DEFAULT_LANE, 0, 0, 0, 0, 0)
+
+
+class WorkerNews(NamedTuple):
+    """A worker that is connected to the node. Its tasks are included in the node's own figures.
+
+    Attributes:
+        manifest: The digest of its manifest, in hexadecimal.
+        since_ms: When it attached. `done` and `failed` count its runs since then.
+        slots: How many tasks it can currently run concurrently in its largest lane.
+    """
+
+    name: str
+    session: int
+    manifest: str
+    version: str
+    since_ms: int
+    why_not_ready: str
+    slots: int
+    running: int
+    done: int
+    failed: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,6 +82,7 @@ class NodeNews:
         older_than: The results of `OtherNodes.older_than`, for the releases that the node knows. Non-voting nodes
             before version 0.6 rely on them.
         protocols: The link protocol of each other open session, where known. It is None before version 0.6.
+        workers: The workers with sessions that are connected to the node.
     """
 
     name: str = ""
@@ -81,6 +105,12 @@ class NodeNews:
     has_resumed: bool = False
     older_than: Mapping[str, Sequence[str]] = field(default_factory=dict)
     protocols: Mapping[int, int] | None = None
+    workers: Sequence[WorkerNews] = ()
+
+    @property
+    def names(self) -> list[str]:
+        """The names of the node and of its workers."""
+        return [self.name, *(worker.name for worker in self.workers)]
 
 
 def encode_news(news: NodeNews) -> bytes:
@@ -104,6 +134,7 @@ def encode_news(news: NodeNews) -> bytes:
         "limits": _bounded_limits(news.limits),
         "reasons": _bounded_reasons(index.reasons),
         "index": [_bounded_counts(index.counts), list(index.partitions), index.index_bytes, index.cached_bytes],
+        "workers": _bounded_workers(news.workers),
         "delayed": news.delayed,
         "dead": news.dead,
         "in_hand": list(news.in_flight[:KEYS_MAX]),
@@ -113,6 +144,20 @@ def encode_news(news: NodeNews) -> bytes:
         ],
     }
     return json.dumps(data, separators=(",", ":")).encode()
+
+
+def _bounded_workers(workers: Sequence[WorkerNews]) -> list[WorkerNews]:
+    """Return the workers that fit into `WORKERS_BYTES_MAX`. Their reasons are shortened before any is left out."""
+    characters = WORKERS_BYTES_MAX // 4 // max(1, sum(bool(each.why_not_ready) for each in workers))
+    rows = [each._replace(why_not_ready=each.why_not_ready[:characters]) for each in workers]
+    sizes = accumulate(len(json.dumps(row)) for row in rows)
+    return [row for row, size in zip(rows, sizes, strict=True) if size <= WORKERS_BYTES_MAX]
+
+
+def _decode_worker(row: Sequence[Any]) -> WorkerNews:
+    name, session, manifest, version, since_ms, why_not_ready, *counts = row
+    texts = str(manifest), str(version)
+    return WorkerNews(str(name), int(session), *texts, int(since_ms), str(why_not_ready), *map(int, counts[:4]))
 
 
 def _bounded_texts(parameters: Mapping[str, str]) -> dict[str, str]:
@@ -201,6 +246,7 @@ def decode_news(status: bytes) -> NodeNews:
             limits=_decode_limits(data.get("limits")),
             index=replace(index, reasons=_decode_reasons(data.get("reasons", ()))),
             delayed=None if data.get("delayed") is None else int(data["delayed"]),
+            workers=tuple(map(_decode_worker, data.get("workers", ()))),
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
             has_resumed=bool(data.get("resumed")),

@@ -6,12 +6,15 @@ receives them.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import threading
+from collections.abc import Mapping, Sequence
 
 from quorate.cluster.node.members.cluster_version import RELEASES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.cluster.node.members.node_versions import NodeVersions
+from quorate.cluster.node.members.worker_catalog import WorkerCatalog
+from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.consensus import KeyService
 
 STATUS_EXPIRES_S = 10.0  # a node that is silent for longer is ignored
@@ -26,9 +29,13 @@ class OtherNodes:
         protocols: The link protocols that were known at the last `refresh`, by session; see `node_versions.py`.
     """
 
-    def __init__(self, ledger: KeyService) -> None:
+    def __init__(self, ledger: KeyService, catalog: WorkerCatalog | None = None) -> None:
         self._ledger = ledger
-        self._directory = EMPTY_DIRECTORY  # replaced as a whole
+        self._catalog = catalog or WorkerCatalog(WorkersTable())
+        self._lock = threading.Lock()
+        self._recent: Sequence[NodeNews] = ()
+        self._own = NodeNews()
+        self._directory = self._directory_with_own = EMPTY_DIRECTORY  # replaced as a whole
         self.are_upgraded = False
         self.protocols: Mapping[int, int] = {}  # replaced as a whole
 
@@ -43,8 +50,22 @@ class OtherNodes:
         return any(decode_news(status).has_resumed for peer, (_, status) in statuses.items() if peer in voters)
 
     def directory(self) -> HandlerDirectory:
-        """Return the other nodes' handlers, as of the last `refresh`."""
+        """Return the handlers of the other nodes and of all workers, as of the last `refresh`."""
         return self._directory
+
+    def directory_with_own(self) -> HandlerDirectory:
+        """Like `directory`, but as this node's workers see it: with the node's own handlers."""
+        return self._directory_with_own
+
+    def refresh_workers(self) -> None:
+        """Update the directories with the workers' current manifests."""
+        with self._lock:
+            if not self._catalog.table.is_unused:
+                self._catalog.refresh({each.number for each in self._ledger.sessions() if each.open})
+            workers = self._catalog.directory
+            self._directory = HandlerDirectory.of(self._recent).with_workers(workers)
+            if self._catalog.live:
+                self._directory_with_own = HandlerDirectory.of([*self._recent, self._own]).with_workers(workers)
 
     def older_than(self, release: str) -> list[str]:
         """Return the nodes that run, or may run, a version before this one of the `RELEASES`.
@@ -68,10 +89,11 @@ class OtherNodes:
 
     def _versions(self) -> NodeVersions:
         ledger, own = self._ledger, self._ledger.statistics().node
-        sessions = {each.number: each.node for each in ledger.sessions() if each.open and each.node != own}
+        of_nodes = (each for each in ledger.sessions() if each.open and not each.is_guest)
+        sessions = {each.number: each.node for each in of_nodes if each.node != own}
         return NodeVersions(sessions, ledger.peer_protocols())
 
-    def refresh(self) -> list[NodeNews]:
+    def refresh(self, own: NodeNews | None = None) -> list[NodeNews]:
         """Update the directory and the versions, and return the current statuses of connected nodes, newest first.
 
         A disconnected node may be back soon, so its handlers stay in the directory for a while.
@@ -79,7 +101,8 @@ class OtherNodes:
         away = set(self._ledger.away())
         statuses = sorted((age_s, peer, status) for peer, (age_s, status) in self._ledger.peer_status().items())
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
-        self._directory = HandlerDirectory.of([news for _, _, news in recent])
+        self._recent, self._own = [news for _, _, news in recent], own or self._own
+        self.refresh_workers()
         self.protocols = self._versions().protocols([self.protocols, *(news.protocols or {} for _, _, news in recent)])
         self.are_upgraded = not self.older_than("0.4")
         return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

@@ -13,7 +13,6 @@ from dataclasses import fields, replace
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
 
-from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.handlers.labels_table import routing_labels
 from quorate.cluster.node.limits.drains import drained_nodes
@@ -24,6 +23,7 @@ from quorate.cluster.node.monitoring.machine import inspect_machine
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.permits.named_view import named_limits
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
@@ -67,7 +67,7 @@ class NodeViews:
 
     Args:
         context: The parts that the whole node shares.
-        flow: Has the task counts and size of the index.
+        sites: Have the task counts and size of the index, and the figures of the workers.
         submits: Accepts submits, and knows the cluster's backlog.
         why_not_ready: Returns why the node is not ready, or "" if it is.
         counted: The parts whose counters are reported.
@@ -79,7 +79,7 @@ class NodeViews:
     def __init__(
         self,
         context: NodeContext,
-        flow: FlowThread,
+        sites: Sites,
         submits: Submits,
         why_not_ready: Callable[[], str],
         counted: Sequence[Counted],
@@ -88,7 +88,8 @@ class NodeViews:
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
         self._context = context
-        self._flow = flow
+        self._sites = sites
+        self._flow = sites.own.flow
         self._submits = submits
         self._why_not_ready = why_not_ready
         self._counted = counted
@@ -130,7 +131,7 @@ class NodeViews:
             state_hash=ledger_stats.state_hash,
             kafka=settings.kafka,
             worker_pids=executor_stats.workers,
-            handlers=tuple(sorted(self._context.executor.handlers)),
+            handlers=tuple(sorted(self._sites.handlers())),
             lanes=self._lanes(executor_stats),
             peers=tuple(peers),
             counters={
@@ -209,9 +210,7 @@ class NodeViews:
                 for lane, backlog in backlogs
             ),
             reasons=self._reasons() if with_reasons else (),
-            longest=tuple(
-                _view(RunningView, one, lane=one.lane.value) for one in self._context.executor.longest(RUNNING_MAX)
-            ),
+            longest=tuple(_view(RunningView, one, lane=one.lane.value) for _, one in self._sites.longest(RUNNING_MAX)),
             backlog_ms=self._submits.cluster_backlog().complete_ms,
         )
 
@@ -250,7 +249,7 @@ class NodeViews:
             if queue.waiting and queue.handler not in paused and queue.handler not in undeployed
         ]
         views = []
-        for lane, in_executor in executor.lanes.items():
+        for lane, in_executor in self._sites.lanes(executor.lanes).items():
             in_index = [queue for queue_lane, queue in runnable_queues if queue_lane == lane]
             # Find when the oldest task began to wait. A time of 0 means that no task waits.
             wait_starts_ms = [queue.since_ms for queue in in_index]

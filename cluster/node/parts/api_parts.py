@@ -37,6 +37,7 @@ from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
+from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.log.topics import dead_topic
 from quorate.executor import Guarantee
 
@@ -48,17 +49,26 @@ class ApiParts:
         settings, ledger, executor, limits = core.settings, core.ledger, core.executor, core.limits
         access, prefix = settings.kafka_access, settings.prefix
         flow, scanner = running.flow, running.scanner
+        sites = Sites(settings.name, flow, executor, core.workers)
         # Remembers remote workers' handlers across a restart, so that submits are accepted before a worker connects.
         self.absent = AbsentHandlers(settings.data_dir, executor.handlers)
         submits = _submits(core, kafka, self.absent)
         history = TaskHistory(
-            access, prefix, kafka.prompt, running.history_buffer, node=settings.name, is_kept=settings.history_mb > 0
+            access,
+            prefix,
+            kafka.prompt,
+            running.history_buffer,
+            node=settings.name,
+            is_kept=settings.history_mb > 0,
+            of_workers=core.workers.take_histories,
         )
         self.delay_lookup = DelayLookup(access, prefix, running.is_replaced, kafka.watch)  # finds delayed tasks by ID
         delayed = DelayedTasks(access, prefix, ledger, running.is_replaced)  # lists them by due time
         dead = DeadTasks(access, dead_topic(prefix), ledger, running.results, submits, kafka.durable, core.others)
         stored_tasks = StoredTasks(access, prefix)  # finds the Kafka records of unfinished tasks
-        doubts = Doubts(ledger, stored_tasks, flow.envelope, kafka.durable, prefix)  # lists and resolves tasks in doubt
+        doubts = Doubts(
+            ledger, stored_tasks, sites.envelope, kafka.durable, prefix
+        )  # lists and resolves tasks in doubt
         changes = OperatorChanges(
             ledger,
             limits,
@@ -70,7 +80,7 @@ class ApiParts:
             core.others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
         )
         run_statistics = NodeRuns(
-            settings.name, executor, submitted=submits.stored_counts, retried=flow.retried, dead=flow.died
+            settings.name, sites.runs, submitted=submits.stored_counts, retried=sites.retried, dead=sites.died
         )
         self.scheduler = ScheduleRunner(  # creates the tasks of schedules when they are due
             settings.listen, core.schedules, core.schedules_changed, ledger, submits, kafka.durable, failed=core.failed
@@ -84,19 +94,19 @@ class ApiParts:
         ledger.on_change = ledger_changed
         task_states = NodeTasks(  # answers queries about tasks' states and results
             core,
-            flow,
+            sites,
             running.results,
             core.reports,
             self.delay_lookup,
             waiters=waiters,
             loss=lambda: kafka.ownership.gate.loss,  # describes an earlier ledger that was lost, if any
         )
-        backlog = BacklogTracker(core, submits, partition_count=lambda: scanner.task_partitions)
-        local_tasks = LocalTasks(settings.name, prefix, flow, executor)
+        backlog = BacklogTracker(core, submits, core.catalog, partition_count=lambda: scanner.task_partitions)
+        local_tasks = LocalTasks(prefix, sites)
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(core, local_tasks.reply)
         jobs = Jobs(settings, ledger, running.results)
-        parts_with_counters = (flow, submits, dead, doubts, self.scheduler, scanner, missing, history)
+        parts_with_counters = (sites, submits, dead, doubts, self.scheduler, scanner, missing, history)
         self.components = ApiComponents(
             ledger=ledger,
             ledger_directory=LedgerDirectory(
@@ -108,7 +118,7 @@ class ApiParts:
             tasks=task_states,
             explanations=TaskInspector(
                 core,
-                flow,
+                sites,
                 task_states,
                 self.delay_lookup,
                 stored_tasks,
@@ -126,7 +136,7 @@ class ApiParts:
             history=history,
             views=NodeViews(
                 core,
-                flow,
+                sites,
                 submits,
                 why_not_ready=core.why_not_ready,
                 counted=parts_with_counters,

@@ -37,7 +37,7 @@ class BackgroundParts:
         watch.on_replaced.append(self.lost_dependencies.topics_replaced)
         self.topic_chores = TopicChores(core, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
-        self.limit_shares = SharedTotals(limits, ledger, executor, running.flow, failed=core.failed)
+        self.limit_shares = SharedTotals(limits.own, ledger, executor, running.flow, failed=core.failed)
         self.purged_delays = PurgedDelays(core, api.delay_lookup, components.delayed, components.history)
         self.delay_indexer = DelayIndexer(api.delay_lookup, core.failed)
         chores = (
@@ -57,5 +57,13 @@ class BackgroundParts:
             lambda: self.delay_indexer.start_if_needed(components.backlog.delayed) if core.is_voter() else None,
         )
         self.housekeeping = Housekeeping(
-            core, api.absent, running.flow, core.reports, components.backlog, self.topic_chores, components.dead, chores
+            core,
+            core.workers,
+            api.absent,
+            running.flow,
+            core.reports,
+            components.backlog,
+            self.topic_chores,
+            components.dead,
+            chores,
         )

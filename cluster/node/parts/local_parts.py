@@ -6,21 +6,25 @@ import threading
 from collections.abc import Callable
 
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
-from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
 from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
 from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.interfaces import Links
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
 from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.members.worker_catalog import WorkerCatalog
+from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.aliases import AliasTable
-from quorate.cluster.node.task_status.task_reports import TaskReports
+from quorate.cluster.node.workers.hosted_workers import HostedWorkers
+from quorate.cluster.node.workers.loan_router import LoanRouter
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.timings import Timings
+from quorate.cluster.values.timings import GATHER_GAP_S, Timings
 from quorate.cluster.watched_thread import Failed
 from quorate.consensus import KeyService, SyncMode, TlsFiles
 from quorate.executor import Executor, Guarantee, Outcome
@@ -49,7 +53,8 @@ class LocalParts:
         self.failed = failed
         self.is_closing = threading.Event()  # set when the node is stopping, and its tasks have ended
         self.limits = LimitsInForce(settings.max_backlog_s)
-        self.labels = ClusterLabels(settings.listen, failed=failed)
+        self.catalog = WorkerCatalog(WorkersTable())
+        self.labels = ClusterLabels(settings.listen, failed=failed, catalog=self.catalog)
         self.schedules_changed = threading.Event()
         self.schedules = SchedulesTable(self.schedules_changed.set)
         self.cancels = CancelsTable()
@@ -82,6 +87,7 @@ class LocalParts:
                 self.permits,
                 self.permits.pauses,
                 self.aliases,
+                self.catalog.table,
             ],
             on_failure=failed,
             bind=settings.bound(settings.listen),
@@ -104,7 +110,12 @@ class LocalParts:
             gather_gap_s=GATHER_GAP_S,
         )
         self.handlers = NodeHandlers(settings, self.executor, failed=failed)
-        self.others = OtherNodes(self.ledger)
+        self.others = OtherNodes(self.ledger, self.catalog)
+        self.directory = self.others.directory
+        self.router = LoanRouter(settings.listen, self.ledger, self.inbox)
+        self.links: Links = self.router
+        self.has_worker = self.router.has_worker
+        self.workers = HostedWorkers(self, self.catalog)
 
     def is_voter(self) -> bool:
         return self.settings.listen in self.ledger.members()

@@ -51,6 +51,7 @@ class Parts:
 
     def __init__(self, core: LocalParts) -> None:
         self.is_started = False
+        self._workers = core.workers
         self._kafka = kafka = KafkaParts(
             core,
             on_owned=partial(self._start, Start.TOPICS_OWNED),
@@ -88,7 +89,7 @@ class Parts:
         """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""
         self.is_started = True
         self._running.drain.apply()  # the node may have been drained before it restarted
-        self._running.flow.start(self._running.delayer, self._running.partition_keeper)
+        self._running.start_flow()
         self._start(Start.WITH_NODE)
 
     def _start(self, now: Start) -> None:
@@ -105,6 +106,7 @@ class Parts:
         self._kafka.audit.audit_before_reading()
         self._start(Start.CAUGHT_UP)
         self._running.partition_keeper.start()  # it outlives the services, to hand over their partitions
+        self._running.accept_workers(lost_below)
 
     def why_not_ready(self) -> str:
         """Return why this node is not ready, or "" if it is.
@@ -120,8 +122,9 @@ class Parts:
         return self._running.scanner.refusal or self._running.delayer.trouble or self._running.partition_keeper.trouble
 
     def stop_dispatching(self) -> None:
-        """Stop the parts that use the executor, and offer it no more tasks."""
+        """Stop the parts that use the executor, offer it no more tasks, and send the workers to other nodes."""
         self._running.flow.stop_running()
+        self._workers.stop()
         for service in reversed(self._dispatch_services):
             service.stop()
 

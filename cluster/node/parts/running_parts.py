@@ -20,6 +20,7 @@ from quorate.cluster.node.parts.kafka_parts import KafkaParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.node.topics.upgrade import has_legacy_topics
+from quorate.cluster.node.workers.agent import Host
 from quorate.consensus import ConsensusError, KeyService
 
 
@@ -32,7 +33,7 @@ class RunningParts:
         self.scanner = LogScanner(
             settings.kafka_access,
             settings.prefix,
-            core.inbox,
+            core.router,
             kafka.flushes,
             producer=kafka.durable,
             failed=core.failed,
@@ -67,6 +68,30 @@ class RunningParts:
             failed=core.failed,
             watch=kafka.watch,
         )
+        self._core, self._producer = core, kafka.durable
+
+    def start_flow(self) -> None:
+        """Start the flow thread, and have it and the workers' agents told of the changes that they wait for."""
+        core, workers = self._core, self._core.workers
+        core.limits.on_change = _both(core.inbox.wake, workers.rules_changed)
+        core.cancels.on_change = _both(core.inbox.wake, workers.cancels_changed)
+        core.permits.on_change = _both(self.flow.permits_changed, workers.permits_changed)
+        core.catalog.table.on_change = _both(core.limits.has_changed.set, workers.wake)  # updates the directory too
+        core.ledger.on_message = core.router.receive
+        self.flow.start(self.delayer, self.partition_keeper)
+
+    def accept_workers(self, lost_below: int) -> None:
+        core = self._core
+        shared = core, core.router, core.reports, core.workers.totals
+        core.workers.open(Host(*shared, self.scanner, self._producer, self.partition_keeper, lost_below))
+
+
+def _both(first: Callable[[], None], second: Callable[[], None]) -> Callable[[], None]:
+    def call() -> None:
+        first()
+        second()
+
+    return call
 
 
 def _first_unissued_key(ledger: KeyService, timeout_s: float) -> int | None:

@@ -22,14 +22,16 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.node.counters import add_count
 from quorate.cluster.node.limits.limit_pauses import FOREVER_MS
-from quorate.cluster.node.permits.needs import Need
+from quorate.cluster.node.permits.needs import Need, period_ms_of
 from quorate.cluster.node.permits.permits_table import OPCODE, PermitsTable
+from quorate.cluster.node.permits.usage import expiry_of
 from quorate.cluster.values.log.records import RawRecords
 
 ROWS_BYTES = 12_000  # for the updates of one command, and again for its takes; the ledger accepts 50,000
 REPEAT_S = 0.1
 TIME_SLICE_S = 0.25
 LISTED_AFTER_MS = 100
+STARTED_MS = 500  # by then, a task that a worker has received has started or was returned
 SPARE_KEPT_S = 0.1  # the longest wait for a borrowed task that could reuse spare units
 
 
@@ -104,13 +106,38 @@ class Account:
         return (*self._sent.takes, *self._takes) if self._sent else self._takes
 
     def open(self, session: int) -> list[Take]:
-        """Start again with nothing, in a new session. Return the takes that will get no answer."""
+        """Start again in another session. Return the takes that will get no answer."""
         abandoned, self.session, self._sent = list(self.takes()), session, None
         spare = self._spare, self._spare_since_s, self._slice_ends_s
         for part in (self._held, self._unconfirmed, *spare, self._places, self._unlisted, self._updates, self._takes):
             part.clear()
         self._needs_upkeep = not self.table.is_unused  # the other nodes answer if this one's clock is behind
+        self._take_over()
         return abandoned
+
+    def _take_over(self) -> None:
+        """Settle what the session has from a worker's previous host, except the units that `keep` then asks for."""
+        number, subjects = self.table.last_command(self.session)
+        self._numbers = count(max(number + 1, next(self._numbers)))
+        for subject in subjects:
+            usage, period_ms = self.table.usage(subject), period_ms_of(subject)
+            self._update(subject).places |= {waiter: 0 for waiter, session in usage.line if session == self.session}
+            if held := usage.held.get(self.session, 0):
+                self._held[subject] = held
+                if period_ms:  # some of the tasks may be about to start
+                    self.spend(subject, held, held, expiry_of(self.clock.at(self.wall_ms) + STARTED_MS, period_ms))
+                else:
+                    self.release(subject, held)
+
+    def keep(self, subject: str, units: int) -> bool:
+        """Use spare units for a task that is already running, and return whether there were enough."""
+        if self._spare[subject] < units:
+            return False
+        self._held[subject] += units
+        add_count(self._spare, subject, -units)
+        if subject not in self._spare:
+            del self._spare_since_s[subject]
+        return True
 
     def tick(self, now: float, wall_ms: int) -> None:
         """Advance the rate clock. Call this before any other method is given this `wall_ms`."""
@@ -179,11 +206,7 @@ class Account:
         """Grant a take whose units are all `reusable`."""
         self._reused.append(take)
         for need in take.needs:
-            units = sum(map(need.units, take.costs))
-            self._held[need.subject] += units
-            add_count(self._spare, need.subject, -units)
-            if need.subject not in self._spare:
-                del self._spare_since_s[need.subject]
+            self.keep(need.subject, sum(map(need.units, take.costs)))
             self.set_place(need.subject, take.waiter, 0)
 
     def take_reused(self) -> list[Take]:

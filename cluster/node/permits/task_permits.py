@@ -62,6 +62,11 @@ class TaskPermits:
         self._permits[key] = _Permit(self.account.session, origin.queue.handler, cost, cost, needs)
         self._keys[origin, offset] = key
 
+    def adopt(self, origin: RecordOrigin, offset: int, key: int, cost: int, needs: Sequence[Need]) -> None:
+        """Record the permit of a task that a worker's previous host has started. Its rates are spent already."""
+        held = [need for need in needs if not need.limit.per and self.account.keep(need.subject, need.units(cost))]
+        self.issue(origin, offset, key, cost, held)
+
     def defer(self, origin: RecordOrigin, offset: int, key: int) -> None:
         """Record a task that is delivered without its permit, and must get one before it runs."""
         self.issue(origin, offset, key, 0, ())

@@ -14,7 +14,8 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, ClusterBacklog, NodeLoad
 from quorate.cluster.node.members.node_news import NodeNews
-from quorate.cluster.node.queues.queue_counts import QueueCounter
+from quorate.cluster.node.members.worker_catalog import WorkerCatalog
+from quorate.cluster.node.queues.queue_counts import QueueCounter, WorkerHandlers
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.views import QueuesView
 
@@ -27,17 +28,22 @@ class BacklogTracker:
     Args:
         context: The parts that the whole node shares.
         submits: Receives each count.
+        catalog: Has the handlers of the workers.
         partition_count: Returns the number of partitions of the task topic, or 0 if it is unknown.
     """
 
-    def __init__(self, context: NodeContext, submits: Submits, partition_count: Callable[[], int]) -> None:
+    def __init__(
+        self, context: NodeContext, submits: Submits, catalog: WorkerCatalog, partition_count: Callable[[], int]
+    ) -> None:
+        self._catalog = catalog
+        self._labels = context.labels
         self._submits = submits
         self._limits = context.limits
         self._partition_count = partition_count
         # The last count and its statuses share one attribute, so that another thread always reads a matching pair.
         self._latest: tuple[ClusterBacklog, Sequence[NodeNews]] = ClusterBacklog(), ()
         local, others = context.executor.handlers, context.others.directory
-        self._counter = BacklogCounter(context.labels.lane_for, lambda name: name in local or others().has(name))
+        self._counter = BacklogCounter(context.labels.lane_for, lambda name: name in local or others().knows(name))
         # The last reported number of delayed tasks, and when it was seen. It is kept during a change of leader.
         self.delayed = 0
         self._delayed_at_ms = 0
@@ -66,4 +72,7 @@ class BacklogTracker:
     def queues(self) -> QueuesView:
         """Return the waiting and running tasks by handler, as of the last `count`."""
         backlog, statuses = self._latest
-        return QueueCounter(backlog, statuses, wall_clock_ms()).view()
+        digests = {worker.manifest for status in statuses for worker in status.workers}
+        connected = [each.handlers for digest, each in self._catalog.live.items() if digest.hex() in digests]
+        workers = WorkerHandlers(self._catalog.directory.on_workers, set().union(*connected), self._labels.mean_s)
+        return QueueCounter(backlog, statuses, wall_clock_ms(), workers).view()

@@ -14,13 +14,12 @@ from dataclasses import replace
 from itertools import islice
 
 from quorate.cluster.clocks import wall_clock_ms
-from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply, Why
 from quorate.cluster.node.queues.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
+from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.views import UnfinishedView
-from quorate.executor import Executor
 
 RUNNING_MAX = 50_000  # running tasks to consider, longest-running first
 
@@ -51,21 +50,20 @@ def named_partition(prefix: str, name: str) -> PartitionId:
 class LocalTasks:
     """Answers the queries of `peer_queries.py`. Thread-safe.
 
-    `name` is this node's name. `flow` is the thread that keeps track of the node's unfinished tasks.
+    A node answers for its workers too.
     """
 
-    def __init__(self, name: str, prefix: str, flow: FlowThread, executor: Executor) -> None:
-        self._name = name
+    def __init__(self, prefix: str, sites: Sites) -> None:
         self._prefix = prefix
-        self._flow = flow
-        self._executor = executor
+        self._sites = sites
+        self._flow = sites.own.flow
 
     def reply(self, query: Query | Why) -> Reply:
         """Return this node's part of the answer. An empty `query.handler` matches every handler."""
         if isinstance(query, Why):
-            return Reply(reasons=self._flow.reasons(*query))
+            return Reply(reasons=self._sites.reasons(*query))
         if query.state == WAITING:
-            running = [task.key for task in self._executor.longest(RUNNING_MAX) if query.handler in ("", task.handler)]
+            running = [task.key for _, task in self._sites.longest(RUNNING_MAX) if query.handler in ("", task.handler)]
             return Reply(
                 owned=self._flow.summary.partitions,
                 parts=self._unfinished_offsets(query),
@@ -96,12 +94,12 @@ class LocalTasks:
     def _running(self, query: Query) -> Iterator[UnfinishedView]:
         """Describe the matching tasks that are running here. Large arguments are left out."""
         now_ms = wall_clock_ms()
-        for task in self._executor.longest(RUNNING_MAX):
-            origin = self._flow.origin(task.key)
+        for (name, flow, _), task in self._sites.longest(RUNNING_MAX):
+            origin = flow.origin(task.key)
             if origin is None or not query.matches(origin.queue.handler, origin.queue.tenant):
                 continue
-            if (envelope := self._flow.envelope(task.key)) is not None:
+            if (envelope := flow.envelope(task.key)) is not None:
                 view = query.view(task.key, envelope, origin.queue.priority)
                 arguments = view.arguments if len(envelope.arguments) <= ARGUMENTS_BYTES_MAX else None
                 started_ms = now_ms - int(1000 * task.running_s)
-                yield replace(view, node=self._name, started_ms=started_ms, arguments=arguments)
+                yield replace(view, node=name, started_ms=started_ms, arguments=arguments)

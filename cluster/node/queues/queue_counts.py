@@ -15,12 +15,14 @@ waiting, 5 dispatched and 3 running, the view shows 12 waiting and 3 running.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import reduce
+from heapq import nsmallest
+from typing import NamedTuple
 
 from quorate.cluster.node.load.backlog_counts import ClusterBacklog, add_counts
 from quorate.cluster.node.load.work_left import work_left_s
-from quorate.cluster.node.members.node_news import NodeNews
+from quorate.cluster.node.members.node_news import HANDLERS_MAX, NodeNews
 from quorate.cluster.values.log.queues import QueueCount
 from quorate.cluster.values.log.reasons import FAULTS, Cause, Reason, deciding
 from quorate.cluster.values.views import QueuesView, QueueView
@@ -31,11 +33,28 @@ OTHERS = "(others)"  # the name for small queues that a node reported only as a 
 BUSY_AFTER_MS = 3000
 
 
+class WorkerHandlers(NamedTuple):
+    """The handlers that workers have `declared`, and those of the `connected` workers.
+
+    `mean_s` returns a handler's replicated mean run time, or 0. It applies if nothing that is running has measured one.
+    """
+
+    declared: Collection[str] = ()
+    connected: Collection[str] = ()
+    mean_s: Callable[[str], float] = lambda _: 0.0
+
+
+NO_WORKERS = WorkerHandlers()
+
+
 class QueueCounter:
     """Describes the queues from one count of the backlog. `nodes` are the reports from which `backlog` was counted."""
 
-    def __init__(self, backlog: ClusterBacklog, nodes: Sequence[NodeNews], now_ms: int) -> None:
+    def __init__(
+        self, backlog: ClusterBacklog, nodes: Sequence[NodeNews], now_ms: int, workers: WorkerHandlers = NO_WORKERS
+    ) -> None:
         self._backlog = backlog
+        self._workers = workers
         self._nodes = nodes
         self._now_ms = now_ms
         self._held = defaultdict[str, Counter[Reason]](Counter)  # by handler, how many tasks wait for each reason
@@ -52,6 +71,7 @@ class QueueCounter:
 
     def view(self) -> QueuesView:
         counts: dict[str, list[QueueCount]] = {name: [] for node in self._nodes for name in node.handlers}
+        counts |= {name: [] for name in nsmallest(HANDLERS_MAX, self._workers.declared)}
         for one in self._backlog.counts:
             counts.setdefault(one.handler, []).append(one)
         return QueuesView(
@@ -72,6 +92,8 @@ class QueueCounter:
         reason = self._reason(total, waiting) if waiting else None
         is_paused = reason is not None and reason.cause.queue_code == "paused"
         reports = [(node.run_s.get(handler, 0.0), node.runs.get(handler)) for node in self._nodes]
+        if not any(mean_s for mean_s, _ in reports):
+            reports.append((self._workers.mean_s(handler), None))
         return QueueView(
             handler=handler or OTHERS,
             waiting=waiting,
@@ -93,7 +115,9 @@ class QueueCounter:
         paused = Counter({reason: count for reason, count in held.items() if reason.cause.queue_code == "paused"})
         if paused and paused.total() >= total.waiting:
             return _most_common(paused)
-        stop = next(iter(deciding(self._stops[total.handler].values())), None)
+        # A worker that could start the tasks reports no reason, and its host does not list its handlers.
+        could_start: list[list[Reason]] = [[]] if total.handler in self._workers.connected else []
+        stop = next(iter(deciding([*self._stops[total.handler].values(), *could_start])), None)
         if stop is not None and stop.cause in FAULTS:
             return stop
         tasks, others = held - paused, waiting - held.total()

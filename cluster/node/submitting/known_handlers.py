@@ -73,10 +73,11 @@ class KnownHandlers:
         """Refuse an unknown handler or priority. With `awaits_handler`, any name that a handler may have is known."""
         if awaits_handler and 0 < len(handler) <= NAME_CHARS_MAX:
             return refuse_names(handler, priority, [handler])
-        if handler in self._handlers and priority in PRIORITIES:
-            return None
         others = self._directory()
-        return refuse_names(handler, priority, {*self._handlers, *self._absent(), *others.handlers, *others.absent})
+        if (handler in self._handlers or others.knows(handler)) and priority in PRIORITIES:
+            return None
+        known = {*self._handlers, *self._absent(), *others.handlers, *others.absent, *others.on_workers}
+        return refuse_names(handler, priority, known)
 
     def options_or_refusal(
         self,

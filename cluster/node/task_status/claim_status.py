@@ -51,6 +51,6 @@ def claimed_status(status: TaskStatus, claim: Claim, *, is_open: bool, node: str
         case TaskState.RETRYING:
             return replace(updated, node=None, session=0, progress=None)
         case TaskState.RUNNING:
-            return replace(updated, node=status.node or node or None)
+            return replace(updated, node=node or status.node or None)
         case _:
             return replace(updated, node=node or None, progress=None)

@@ -30,7 +30,6 @@ from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.dependencies.reports import awaited_by, dependencies_view
 from quorate.cluster.node.descriptions import describe, describe_dead, describe_finished
-from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.limit_commands import Change, Kind
@@ -41,6 +40,7 @@ from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.tasks import NodeTasks
+from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.errors import RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.deletion_record import Deletion
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, tenant_of
@@ -67,7 +67,7 @@ class TaskInspector:
 
     Args:
         context: The parts that the whole node shares.
-        flow: Has the envelopes of the tasks that are dispatched to this node.
+        sites: Have the envelopes of the tasks that are dispatched to this node and its workers.
         tasks: Looks up the status of tasks.
         delays: Searches the delay topics.
         stored: Searches the task topic.
@@ -81,7 +81,7 @@ class TaskInspector:
     def __init__(
         self,
         context: NodeContext,
-        flow: FlowThread,
+        sites: Sites,
         tasks: NodeTasks,
         delays: DelayLookup,
         stored: StoredTasks,
@@ -92,7 +92,7 @@ class TaskInspector:
         deletions: Callable[[int], Sequence[Deletion]],
     ) -> None:
         self._context = context
-        self._flow = flow
+        self._sites = sites
         self._tasks = tasks
         self._delays = delays
         self._stored = stored
@@ -128,10 +128,10 @@ class TaskInspector:
         if with_dependents and status.state not in IN_HISTORY:
             search_s = min(DEPENDENTS_S, seconds_left(deadline) / 2)
             facts = replace(facts, dependents=self._jobs.direct_dependents(key, timeout_s=search_s))
-        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, self._context.settings.name)
+        runs_elsewhere = status.state is TaskState.RUNNING and status.node not in (None, *self._sites.names())
         # The node that runs the task knows more about it, so the client is given that node's address to ask.
         running_node_api = next(
-            (node.api for node in self._context.others.news() if runs_elsewhere and node.name == status.node), ""
+            (node.api for node in self._context.others.news() if runs_elsewhere and status.node in node.names), ""
         )
         return replace(explain_view(facts, utc_offset_s), ask=running_node_api)
 
@@ -143,7 +143,8 @@ class TaskInspector:
             return [one.key for one in statuses if one.state in states and one.key not in found]
 
         for key in missing(TaskState.RUNNING):
-            if (envelope := self._flow.envelope(key)) and (origin := self._flow.origin(key)):
+            flow = self._sites.of(key).flow
+            if (envelope := flow.envelope(key)) and (origin := flow.origin(key)):
                 found[key] = describe(envelope, origin.queue.priority)
         with suppress(Unavailable):
             found |= self._describe_dead(missing(TaskState.DEAD), deadline)
@@ -173,16 +174,17 @@ class TaskInspector:
     def _with_record(self, facts: TaskFacts, deadline: float) -> TaskFacts:
         """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
-        envelope, origin = self._flow.envelope(status.key), self._flow.origin(status.key)
+        _, flow, executor = self._sites.of(status.key)
+        envelope, origin = flow.envelope(status.key), flow.origin(status.key)
         if envelope is None or origin is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
         facts = self._with_backlog(facts, origin.queue, envelope)
         place = None
         if status.state is TaskState.RUNNING:
             # `place` only reads: it returns the task's place in the executor, which is either queued or running.
-            place = self._context.executor.place(status.key, envelope.handler, envelope.kind)
+            place = executor.place(status.key, envelope.handler, envelope.kind)
         is_running = place is not None and place.running_s is not None
-        reasons = () if is_running else deciding([self._flow.reasons(origin.queue, status.key)])
+        reasons = () if is_running else deciding([flow.reasons(origin.queue, status.key)])
         return replace(facts, in_executor=place, reasons=reasons)
 
     def _with_record_from_kafka(self, facts: TaskFacts, deadline: float) -> TaskFacts:
@@ -265,10 +267,10 @@ class TaskInspector:
         tenants = {*limits.paused_names(Kind.TENANT), *limits.purge_times(Kind.TENANT)}
         own_tenant = [f"tenant:{name}" for name in tenants if tenant_digest(name) == facts.tenant]
         subjects = (f"handler:{handler}", f"lane:{lane}", *own_tenant)
-        place = facts.in_executor
-        if place is None and facts.envelope is not None and handler in self._context.executor.handlers:
+        place, executor = facts.in_executor, self._sites.of(key, handler).executor
+        if place is None and facts.envelope is not None and handler in executor.handlers:
             # The answer has the lane even if the executor lacks the task.
-            place = self._context.executor.place(key, handler, facts.envelope.kind)
+            place = executor.place(key, handler, facts.envelope.kind)
         if place is not None and place.lane is not None:
             lane = place.lane  # more current than `lane_for`, which learns only from finished runs
         doubt = self._context.ledger.in_doubt().get(key) if facts.status.state is TaskState.IN_DOUBT else None
@@ -277,10 +279,8 @@ class TaskInspector:
             paused=_commands_about(limits.paused.values(), subjects),
             purged=_commands_about(limits.purged.values(), subjects),
             is_handler_known=handler in self._context.executor.handlers
-            or self._context.others.directory().has(handler),
-            longest_running=next(
-                (task for task in self._context.executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None
-            ),
+            or self._context.others.directory().knows(handler),
+            longest_running=next((task for task in executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None),
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
         )
 

@@ -20,8 +20,8 @@ from functools import cached_property
 from operator import attrgetter
 
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
-from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
@@ -29,7 +29,7 @@ from quorate.cluster.node.submitting.late_keys import is_outcome_lost
 from quorate.cluster.node.task_status.claim_status import STATES, claimed_state, claimed_status, ended_status
 from quorate.cluster.node.task_status.counts import task_counts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
-from quorate.cluster.node.task_status.task_reports import TaskReports
+from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.formats.dead_record import DeadRecord
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
@@ -52,7 +52,7 @@ class NodeTasks:
 
     Args:
         context: The parts that the whole node shares.
-        flow: Knows the tasks in flight on this node.
+        sites: Know the tasks in flight on this node and its workers.
         results: Reads results and errors from Kafka.
         reports: The progress and output of this node's tasks.
         delays: Finds delayed tasks.
@@ -63,7 +63,7 @@ class NodeTasks:
     def __init__(
         self,
         context: NodeContext,
-        flow: FlowThread,
+        sites: Sites,
         results: ResultReader,
         reports: TaskReports,
         delays: DelayLookup,
@@ -71,7 +71,8 @@ class NodeTasks:
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
         self._context = context
-        self._flow = flow
+        self._sites = sites
+        self._flow = sites.own.flow
         self._results = results
         self._reports = reports
         self._delays = delays
@@ -190,8 +191,8 @@ class NodeTasks:
 
     def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         """Return an unfinished task's status as far as it is known without looking at its claim."""
-        if self._flow.is_running(key):
-            report = self._reports.progress(key)
+        report = self._reports.progress(key)  # a task on a worker has a claim, which says where it runs
+        if self._flow.is_running(key) or (report is not None and self._sites.of(key) is not self._sites.own):
             progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
             return TaskStatus(key=key, state=TaskState.RUNNING, node=self._context.settings.name, progress=progress)
         if key in cache.on_other_nodes:

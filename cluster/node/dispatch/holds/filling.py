@@ -23,9 +23,8 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason
+from quorate.cluster.values.timings import GATHER_GAP_S
 from quorate.executor.internal_api import CALL_BYTES_MAX, REPEATED
-
-GATHER_GAP_S = 0.1
 
 HandlerKind = tuple[str, str]
 

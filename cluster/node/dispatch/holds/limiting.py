@@ -184,6 +184,12 @@ class Limiting(Hold):
         self._waiters.poll(now, wall_ms)
         self._waiters.serve(start, self._available.has_tasks)
 
+    def adopt(self, record: RawRecords) -> None:
+        """Let a task that a worker's previous host has started keep its permit."""
+        if needs := self._needs(record.origin.queue):
+            [key], cost = keys_or_zeros(record.keys), _cost(envelope_or_none(record.values[0]))
+            self._node.permits.adopt(record.origin, record.offsets[0], key, cost, needs)
+
     def needed_no_permit(self, queue: QueueId) -> None:
         """End the queue's ready waiter, because the records that were taken for it needed no permit."""
         waiter = self._waiters.of(queue)

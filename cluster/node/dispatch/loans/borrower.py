@@ -35,6 +35,7 @@ from quorate.cluster.values.log.records import RecordOrigin, Source
 
 ASK_TIMEOUT_S = 0.5  # worker slots are reserved for an unanswered request for this long
 ASKS_PER_PEER_MAX = 4
+NO_PEER = ""
 
 
 @dataclass(slots=True)
@@ -114,6 +115,13 @@ class Borrower:
                 found[queue.handler, queue.kind] += tasks
         return found
 
+    def offered_handlers(self) -> dict[str, set[str]]:
+        """Return by owner the handlers of the tasks that are on offer, and have not been asked for."""
+        found = {
+            peer: {queue.handler for queue in offers if offers[queue] > 0} for peer, offers in self._offers.items()
+        }
+        return {peer: handlers for peer, handlers in found.items() if handlers}
+
     def loans(self) -> Collection[int]:
         """Return the numbers of the loans in progress."""
         return self._loans.keys()
@@ -160,6 +168,15 @@ class Borrower:
         queue = QueueId("") if ask is None else ask.queue
         return ask, RecordOrigin(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
 
+    def adopt(self, queue: QueueId) -> RecordOrigin:
+        """Return the origin of one record, at offset 0, that was lent to a worker's previous host.
+
+        Its owner has taken that loan back, and learns the task's end from the ledger. Reports therefore go to no node.
+        """
+        number = next(self._numbers)
+        self._loans[number] = _OpenLoan(NO_PEER, 1)
+        return RecordOrigin(queue, "", 0, number, Source.LOAN)
+
     def settle(self, origin: RecordOrigin, offsets: Sequence[int], *, is_finished: bool) -> None:
         """Record borrowed offsets as finished or returned. `origin.assignment` is the loan's number."""
         open_loan = self._loans[origin.assignment]
@@ -201,4 +218,4 @@ class Borrower:
                     settle = Settle(number, finished=(), returned=open_loan.returned)
                     messages.append(Send(open_loan.peer, encode_message(settle)))
             messages += [Send(peer, encode_message(Holding(numbers))) for peer, numbers in by_peer.items()]
-        return messages
+        return [message for message in messages if message.peer != NO_PEER]

@@ -82,6 +82,7 @@ class Lender:
         self._keys: Counter[int] = Counter()  # by lent key, the number of its records in open loans
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
         self._offered: set[QueueId] = set()  # the queues that the other nodes believe to have tasks
+        self._offered_to_workers: set[QueueId] = set()  # the same for the workers of this node
         # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
         self._next_offer_s = self._next_repeat_s = self._next_settle_s = 0.0
         self._has_unoffered = False  # whether a queue has waiting tasks that were not offered yet
@@ -124,15 +125,15 @@ class Lender:
     def offer(self, now: float, wall_ms: int, *, may_lend: bool) -> list[Send]:
         """Return the `Offers` to send to the other nodes now, if any.
 
-        The queues are examined at most once per interval. This node gets the first chance to run its own tasks, so a
-        queue is offered only when two examinations in a row find tasks in it. A queue that this node cannot run is
-        offered the first time.
+        The queues are examined at most once per interval. This node and its workers get the first chance to run its
+        tasks, so a queue is offered to other nodes only when two examinations in a row find tasks in it. A queue that
+        cannot run here is offered the first time.
 
         A message is sent when the set of offered queues changes. It is repeated every `STATUS_EVERY_S` in case it was
         lost.
         """
         # Even without waiting tasks, an earlier offer may have to be withdrawn.
-        if not may_lend or not (self._index.waiting or self._offered):
+        if not may_lend or not (self._index.waiting or self._offered or self._offered_to_workers):
             self._previously_waiting, self._has_unoffered = (), False
             return []
         if now < self._next_offer_s:
@@ -150,26 +151,24 @@ class Lender:
         offers = {
             queue: task_count
             for queue, task_count in waiting.items()
-            if queue in self._previously_waiting or not self._node.can_run(queue)
+            if queue in self._previously_waiting
+            or not (self._node.can_run(queue) or self._node.has_worker(queue.handler))
         }
         self._previously_waiting = waiting
         self._has_unoffered = is_cut_short or len(offers) < len(waiting)
         self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
-        is_unchanged = offers.keys() == self._offered
-        if is_unchanged and not (is_repeat_due and offers):
-            return []
-        self._offered = set(offers)
-        data = encode_message(Offers(list(offers.items())))
-        return [Send(peer, data) for peer in peers]
+        own = self._node.address
+        to_workers = _send(waiting, self._offered_to_workers, [own] if own in peers else [], is_repeat_due)
+        return to_workers + _send(offers, self._offered, [peer for peer in peers if peer != own], is_repeat_due)
 
     def lend(
         self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float, *, may_lend: bool
     ) -> Send:
         """Answer `ask` with a loan of `records`, which the caller took from the index. `keys` are their task IDs."""
         if records is None or not keys:
-            self._offered.discard(ask.queue)  # so that it is offered again if it has tasks
+            self._forget_offer(ask.queue)
             is_pending = may_lend and self._index.waiting_in(ask.queue) > 0
             return Send(peer, encode_message(Loan(ask.number, remaining=0, is_pending=is_pending)))
         origin = records.origin
@@ -177,7 +176,7 @@ class Lender:
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self._keys.update(keys)
         if not (remaining := self._index.waiting_in(ask.queue)):
-            self._offered.discard(ask.queue)
+            self._forget_offer(ask.queue)
         is_inline = sum(map(len, records.values)) <= INLINE_BYTES_MAX
         values = records.values if is_inline else ()  # without values, the borrower reads the records from Kafka
         where = origin.topic, origin.partition, records.offsets
@@ -225,6 +224,11 @@ class Lender:
         """Return the lent keys that came from one assignment."""
         loans = (open_loan for open_loan in self._loans.values() if open_loan.origin.assignment == assignment)
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
+
+    def _forget_offer(self, queue: QueueId) -> None:
+        """Offer the queue again as soon as it has tasks, because a borrower has found it empty."""
+        self._offered.discard(queue)
+        self._offered_to_workers.discard(queue)
 
     def _take_back(self, open_loan: _OpenLoan, keys: dict[int, int]) -> None:
         """Put lent tasks (`keys`, by offset) back in their queue. They need a claim, as they may have been started."""
@@ -293,6 +297,16 @@ class Lender:
             if len(offered) >= OFFERS_PER_HANDLER:
                 break
         return offered, dropped
+
+
+def _send(offers: dict[QueueId, int], offered: set[QueueId], peers: Sequence[str], is_repeat_due: bool) -> list[Send]:
+    """Return the messages that bring these peers up to date, and update `offered`, the queues that they know."""
+    if offers.keys() == offered and not (is_repeat_due and offers):
+        return []
+    offered.clear()
+    offered.update(offers)
+    data = encode_message(Offers(list(offers.items()))) if peers else b""
+    return [Send(peer, data) for peer in peers]
 
 
 def unrecorded(ledger: Ledger, keys: Sequence[int]) -> set[int]:

@@ -19,6 +19,7 @@ from quorate.cluster.values.formats.log_record import decode_queue
 from quorate.cluster.values.log.queues import QueueId
 
 COUNT_MAX = 2**63 - 1  # as for Kafka's offsets
+_LOAN_TAG = bytes(msgpack.packb("Loan"))
 STATUS_EVERY_S = 0.5  # how often `Offers` and `Holding` are repeated
 SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is over
 
@@ -85,6 +86,18 @@ Message = Offers | Ask | Loan | Settle | Holding | Awaited
 
 def encode_message(message: Message) -> bytes:
     return bytes(msgpack.packb([type(message).__name__, *message]))
+
+
+def loan_number(data: bytes) -> int | None:
+    """Return the number of an encoded `Loan` without decoding its records, or None for any other message."""
+    if not data.startswith(_LOAN_TAG, 1):  # after the array's header
+        return None
+    fields = msgpack.Unpacker()
+    fields.feed(data[(start := 1 + len(_LOAN_TAG)) : start + 9])
+    try:
+        return number if isinstance(number := fields.unpack(), int) else None
+    except (ValueError, msgpack.UnpackException):
+        return None
 
 
 def decode_message(data: bytes) -> Message | None:

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 import pytest
 
-from quorate.cluster.node.dispatch.holds.filling import GATHER_GAP_S
 from quorate.cluster.node.dispatch.instructions import Deliver, Instruction, Send, TierResult
 from quorate.cluster.node.dispatch.loans.loan_messages import Ask, Loan, Offers, decode_message
 from quorate.cluster.node.limits.operator_rules import OperatorRules
@@ -14,6 +13,7 @@ from quorate.cluster.values.formats.envelope import FAILURES, Envelope, encode_e
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
+from quorate.cluster.values.timings import GATHER_GAP_S
 from quorate.executor import Batch
 from quorate.executor.retries import REPEATED, SHARED
 from tests.dispatch.one_node import Capacity, OneNode, only

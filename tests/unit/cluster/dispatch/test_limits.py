@@ -287,7 +287,7 @@ def test_a_share_that_changes_while_limits_are_applied_does_not_restore_the_old_
 
         def return_queued(self, *args: Any, **kwargs: Any) -> None:
             super().return_queued(*args, **kwargs)
-            limits.share(self, {})
+            limits.own.share(self, {})
 
     executor = Interleaved()
     try:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.node.task_status import task_reports
-from quorate.cluster.node.task_status.task_reports import TaskReports
+from quorate.cluster.node.flow import task_reports
+from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.executor import Outcome, Progress, Status
 
 

@@ -1,0 +1,244 @@
+"""The parts that a host runs for one connection of a worker."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import NamedTuple
+
+from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.flow.flow_thread import LeaderContact
+from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.flow.task_reports import TaskReports
+from quorate.cluster.node.handlers.labels import ClusterLabels
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.interfaces import Links
+from quorate.cluster.node.limits.executor_limits import ExecutorLimits
+from quorate.cluster.node.limits.limits_in_force import LimitsInForce
+from quorate.cluster.node.limits.shared_totals import SharedTotals
+from quorate.cluster.node.members.handler_directory import HandlerDirectory
+from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.members.workers_table import Registration
+from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.workers.adoption import AdoptedRun
+from quorate.cluster.node.workers.connection import Connection
+from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
+from quorate.cluster.node.workers.loan_router import LoanRouter
+from quorate.cluster.node.workers.worker_flow import WorkerFlow
+from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals
+from quorate.cluster.values.settings import NodeSettings
+from quorate.cluster.values.timings import Timings
+from quorate.cluster.values.workers import protocol
+from quorate.cluster.values.workers.manifest import Manifest
+from quorate.cluster.watched_thread import Failed
+from quorate.consensus import ConsensusError
+from quorate.consensus.guest_ledger import GuestLedger
+from quorate.executor import Handler, Label
+
+GOODBYE_S = 3.0  # for each step of recording a worker's last outcomes and closing its session
+
+_log = logging.getLogger(__name__)
+
+
+class Host(NamedTuple):
+    """The parts of a node that its agents share."""
+
+    context: NodeContext
+    router: LoanRouter
+    reports: TaskReports
+    totals: WorkerTotals
+    scanner: LogScanner
+    producer: TaskProducer
+    contact: LeaderContact
+    lost_below: int
+
+
+class Attachment(NamedTuple):
+    """A worker that the ledger has accepted. `greeted_s` is when its `Hello` arrived."""
+
+    hello: protocol.Hello
+    greeted_s: float
+    registration: Registration
+    manifest: Manifest
+    ledger: GuestLedger
+    runs: Sequence[AdoptedRun]
+
+
+@dataclass(slots=True, kw_only=True)
+class _AgentContext:
+    """The `FlowContext` of an agent."""
+
+    settings: NodeSettings
+    timings: Timings
+    ledger: GuestLedger
+    executor: ExecutorProxy
+    links: Links
+    has_worker: Callable[[str], bool]
+    directory: Callable[[], HandlerDirectory]
+    limits: LimitsInForce
+    labels: ClusterLabels
+    others: OtherNodes
+    cancels: CancelsTable
+    orders: OrderTable
+    permits: PermitsTable
+    failed: Failed
+
+
+class Agent:
+    """Works for one worker until it has attached elsewhere, or its session has ended.
+
+    An agent outlives its connection, so that it records the outcomes that it has and acknowledges cancellations.
+
+    Attributes:
+        is_broken: Whether one of its threads has died. That ends only this agent.
+    """
+
+    def __init__(self, host: Host, attachment: Attachment, connection: Connection) -> None:
+        node, hello, self._ledger = host.context, attachment.hello, attachment.ledger
+        self.name, self.version, self.since_ms = hello.name, hello.version, wall_clock_ms()
+        self.registration, self.manifest = attachment.registration, attachment.manifest
+        self.handlers: Mapping[str, Handler] = attachment.manifest.handlers
+        self.is_broken = self._is_leaving = self._has_said_goodbye = False
+        self._beats: deque[tuple[int, float]] = deque(maxlen=1)
+        self.load = WorkerLoad(self.handlers, host.totals)
+        self.inbox = FlowInbox()
+        self.history = HistoryBuffer(is_enabled=node.settings.history_mb > 0)
+        self.executor = ExecutorProxy(self.handlers, self.registration.seal, connection, self.inbox, host.reports)
+        self._host = host
+        self._connection = connection
+        self._attachment = attachment._replace(runs=())
+        self._labels: Sequence[Label] | None = None
+        context = _AgentContext(
+            settings=replace(node.settings, name=hello.name, listen=f"worker-{self.registration.session}"),
+            timings=node.timings,
+            ledger=self._ledger,
+            executor=self.executor,
+            links=host.router.for_agents,
+            has_worker=lambda _: False,
+            directory=node.others.directory_with_own,
+            limits=node.limits,
+            labels=node.labels,
+            others=node.others,
+            cancels=node.cancels,
+            orders=node.orders,
+            permits=node.permits,
+            failed=self._failed,
+        )
+        parts = host.scanner, host.producer, self.inbox, self.history
+        self.flow = WorkerFlow(context, *parts, proxy=self.executor, router=host.router, adopted=attachment.runs)
+        self.flow.lose_ledger(host.lost_below)
+        self.has_seen = self.flow.has_seen
+        self._limits = ExecutorLimits()
+        self._shares = SharedTotals(self._limits, self._ledger, self.executor, self.flow, failed=self._failed)
+        adopted = [run.ticket.key for run in attachment.runs]
+        self.executor.send(protocol.Welcome(node.settings.name, self._ledger.session, node.timings.lease_s, adopted))
+
+    def start(self) -> None:
+        self._ledger.leased_until_s = self._attachment.greeted_s + self._host.context.timings.lease_s
+        if self._attachment.hello.is_leaving:
+            self._leave()
+        self._limits.apply(self.executor, self._host.context.limits.table.state)
+        self.follow_cluster()
+        self._host.router.add(self.flow.first_number, self)
+        self.flow.start(None, self)
+
+    def stop(self, why: str) -> None:
+        if self._has_said_goodbye:
+            self._connection.finish()
+        self._connection.close(why)
+        self._host.router.remove(self.flow.first_number)
+        self._shares.stop()
+        self.flow.stop()
+
+    def _failed(self, error: BaseException) -> None:
+        _log.error("worker_agent_broke worker=%s", self.name, exc_info=error)
+        self.is_broken = True
+
+    @property
+    def is_connected(self) -> bool:
+        return not self._connection.why_closed
+
+    @property
+    def is_taking(self) -> bool:
+        return self.is_connected and not (self._is_leaving or self.flow.is_drained)
+
+    @property
+    def is_cut_off(self) -> bool:
+        return self._host.contact.is_cut_off or time.monotonic() >= self._ledger.leased_until_s
+
+    @property
+    def task_count(self) -> int:
+        return len(self.executor)
+
+    def follow_cluster(self) -> None:
+        """Pass on the operators' limits and the cluster's labels, if they have changed."""
+        context = self._host.context
+        if (state := context.limits.table.state) is not self._limits.state():
+            self._limits.apply(self.executor, state)
+        if self.is_connected:
+            self._shares.start_if_needed()
+        if (labels := context.labels.routing) is not self._labels:
+            self._labels = labels
+            self.executor.send(protocol.Tell([label for label in labels if label.handler in self.handlers]))
+
+    def take_beat(self) -> tuple[int, float] | None:
+        """Return the number of a `Beat` that is new since the last call, and when it arrived."""
+        return self._beats.pop() if self._beats else None
+
+    def renewed(self, beat: int, arrived_s: float) -> None:
+        ledger = self._ledger
+        ledger.leased_until_s = max(ledger.leased_until_s, arrived_s + self._host.context.timings.lease_s)
+        self.executor.send(protocol.Lease(beat))
+
+    def receive(self, message: protocol.FromWorker) -> None:
+        """Handle a message that follows the `Welcome`."""
+        match message:
+            case protocol.Report():
+                self.executor.reported(message)
+            case protocol.Beat(number=number, status=status):
+                self._beats.append((number, time.monotonic()))
+                self.load.update(status)
+            case protocol.Reply():
+                self.executor.answered(message)
+            case protocol.Leaving():
+                self._leave()
+            case protocol.Goodbye(status=status):
+                self.load.update(status)
+                self._close_session()
+            case _:
+                self.disconnect(f"the worker has sent an unexpected {type(message).__name__}")
+
+    def disconnect(self, why: str) -> None:
+        self._leave()
+        self._connection.close(why)
+        self._shares.stop(0.0)  # its shares stay as they are, because the worker may still be using them
+
+    def _leave(self) -> None:
+        """Give back the tasks that have not been sent to the worker, and take no more."""
+        if not self._is_leaving:
+            self._is_leaving = True
+            self.flow.stop_running()
+
+    def _close_session(self) -> None:
+        """Record the last outcomes. If that fails, the lease expires as if the worker had died."""
+        self._has_said_goodbye = True
+        self._leave()
+        self.flow.await_outcomes(GOODBYE_S)
+        self.executor.return_all()
+        if self.flow.drain(GOODBYE_S):
+            try:
+                self._ledger.close_session(self._ledger.session, timeout_s=GOODBYE_S)
+            except ConsensusError as error:
+                _log.warning("worker_session_not_closed worker=%s why=%s", self.name, error)
+            else:
+                self._connection.finish()
+                return
+        self._connection.close("its last outcomes could not be recorded in time")

@@ -1,0 +1,332 @@
+"""A worker's executor, as its agent sees it: calls become messages, and the worker's reports become callbacks.
+
+`capacity` needs no message. The worker reports its executor's snapshot and describes its handlers, and the proxy runs
+the executor's own calculation on them.
+
+The worker is not trusted beyond its tasks. Whatever it reports about another key is ignored.
+"""
+
+from __future__ import annotations
+
+import math
+import threading
+import time
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from concurrent.futures import Future
+from itertools import count
+from typing import Protocol
+
+from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.task_reports import TaskReports
+from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.workers.adoption import Ticket, seal_ticket
+from quorate.cluster.values.workers import protocol
+from quorate.cluster.values.workers.protocol import Description, HandlerKind, Report, Room, ToWorker
+from quorate.executor import (
+    PAYLOAD_BYTES_MAX,
+    Answer,
+    Capacity,
+    CheckResult,
+    ExecutorError,
+    Handler,
+    Lane,
+    Limits,
+    Obstacle,
+    ObstacleKind,
+    Outcome,
+    Status,
+    Task,
+    TaskPlace,
+)
+from quorate.executor.internal_api import (
+    NOTE_CHARS_MAX,
+    TRACEBACK_CHARS_MAX,
+    Profile,
+    RunningTask,
+    Snapshot,
+    check_name,
+)
+
+ANSWER_S = 1.0
+QUESTIONS_MAX = 100  # beyond this, the oldest are given up
+PROFILES_MAX = 50_000
+RUNNING_MAX = 20_000
+SETTLE_S = 0.1  # the least time between two `Settled` messages
+OUTPUT_CHARACTERS_MAX = 20_000
+_TASK_BYTES = 200  # without its arguments and its ticket
+_CHECK = (0, 0)
+_UNDESCRIBED = Obstacle(ObstacleKind.SLOTS, detail=Lane.CPU_SHORT)
+
+
+class Outgoing(Protocol):
+    def put(self, messages: Iterable[ToWorker]) -> None:
+        """Send messages in order, without waiting. They are dropped if the connection has ended."""
+
+
+class ExecutorProxy:
+    """Implements `AnyExecutor`. The flow thread calls `flush` after each turn, and any thread may call the rest.
+
+    Args:
+        handlers: The worker's declarations.
+        seal: The key for its tickets.
+        outgoing: The connection.
+        inbox: Receives the outcomes.
+        reports: Receives the progress and the output.
+
+    Attributes:
+        life: The agent's tasks in flight. Set it before any other use.
+    """
+
+    life: TaskLife
+
+    def __init__(
+        self, handlers: Mapping[str, Handler], seal: bytes, outgoing: Outgoing, inbox: FlowInbox, reports: TaskReports
+    ) -> None:
+        self.handlers = handlers
+        self.waiting_tasks: tuple[int, ...] = ()
+        self._seal = seal
+        self._outgoing = outgoing
+        self._inbox = inbox
+        self._reports = reports
+        self._lock = threading.Lock()
+        self._unsent: list[ToWorker] = []  # from the current turn
+        # By key, the attempt and session of the runs whose outcomes are due, and of the ended ones that the worker
+        # still holds. A check has `_CHECK` instead.
+        self._open: dict[int, tuple[int, int]] = {}
+        self._unsettled: dict[int, tuple[int, int]] = {}
+        self._next_settle_s = math.inf  # until the first turn has ended, `life` lacks the adopted runs
+        self._snapshot, self._total_room = Snapshot(), 0
+        self._sent = 0  # the number of tasks and checks
+        self._unaccounted: deque[tuple[int, Counter[HandlerKind]]] = deque()  # by offer: `_sent` after it, and counts
+        self._profiles: dict[HandlerKind, Profile] = {}
+        self._undescribed: dict[HandlerKind, bool] = {}  # each with whether the worker has been asked
+        self._expected: dict[HandlerKind, int] = {}
+        self._numbers = count(1)
+        self._questions: dict[int, Future[protocol.Reply]] = {}
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def adopt(self, tickets: Iterable[Ticket]) -> None:
+        """Expect the outcomes of runs that another host has sent."""
+        self._open |= {ticket.key: (ticket.attempt, ticket.session) for ticket in tickets}
+
+    # Calls of the flow thread, whose messages are sent together.
+
+    def capacity(self) -> Capacity:
+        with self._lock:
+            offered = [each for _, counts in self._unaccounted for each in counts.items()]
+            total = self._total_room - sum(tasks for _, tasks in offered)
+            return Capacity(self._snapshot, self._profile, offered, total)
+
+    def _profile(self, handler: str, kind: str) -> Profile:
+        """Return a profile. Until the worker has described it, the tasks have no room."""
+        if (profile := self._profiles.get((handler, kind))) is not None:
+            return profile
+        self._undescribed.setdefault((handler, kind), False)
+        return Profile((handler, kind), None, Lane.CPU_SHORT, blocker=_UNDESCRIBED)
+
+    def offer(self, tasks: Sequence[Task]) -> None:
+        claims = {task.seq: self.life.claim_of(task.seq) for task in tasks}
+        tickets = [
+            seal_ticket(Ticket(key, *claim, record.origin.queue, record.value), self._seal)
+            for (key, claim), record in zip(claims.items(), self.life.records(claims), strict=True)
+        ]
+        self._send_tasks(tasks, claims, tickets, Counter([(task.handler, task.kind) for task in tasks]))
+
+    def check(self, tasks: Sequence[Task]) -> None:
+        counts = Counter([(check_name(task.handler), task.kind) for task in tasks])
+        self._send_tasks(tasks, {task.seq: _CHECK for task in tasks}, [], counts)
+
+    def _send_tasks(
+        self,
+        tasks: Sequence[Task],
+        claims: dict[int, tuple[int, int]],
+        tickets: list[bytes],
+        counts: Counter[HandlerKind],
+    ) -> None:
+        clocks = time.monotonic(), wall_clock_ms()
+        sizes = [2 * len(ticket) for ticket in tickets] or [
+            _TASK_BYTES + len(task.arguments) + len(task.metadata) + len(task.after) for task in tasks
+        ]
+        with self._lock:
+            self._sent += len(tasks)
+            self._unaccounted.append((self._sent, counts))
+            self._open |= claims
+            for key in self._unsettled.keys() & claims.keys():  # the worker would forget the new run instead
+                del self._unsettled[key]
+            self._unsent += (protocol.Run(list(tasks[part]), tickets[part], *clocks) for part in protocol.parts(sizes))
+
+    def expect(self, waiting: Mapping[tuple[str, str], int]) -> None:
+        """Pass on the backlog if it has doubled or halved."""
+        magnitudes = {name: tasks.bit_length() for name, tasks in waiting.items() if tasks}
+        if magnitudes != self._expected:
+            self._expected = magnitudes
+            with self._lock:
+                self._unsent.append(protocol.Expect({name: waiting[name] for name in magnitudes}))
+
+    def hold(self, lease: int, until_s: float) -> None:
+        """Do nothing, because the worker counts the lease on its own clock."""
+
+    def flush(self, now: float) -> None:
+        if self._next_settle_s == math.inf:
+            self._next_settle_s = now
+        if names := [name for name, is_asked in list(self._undescribed.items()) if not is_asked]:
+            self._undescribed |= dict.fromkeys(names, True)
+            self.send(protocol.Describe(names))
+        elif self._unsent:
+            self.send()
+
+    # Calls of any thread.
+
+    def send(self, *messages: ToWorker) -> None:
+        """Send these messages after any that are waiting, and tell the worker which runs it may forget."""
+        with self._lock:
+            unsent, self._unsent = [*self._unsent, *messages], []
+            if self._unsettled and (now := time.monotonic()) >= self._next_settle_s:
+                self._next_settle_s = now + SETTLE_S
+                if keys := [key for key, claim in self._unsettled.items() if self.life.claim_of(key) != claim]:
+                    unsent.append(protocol.Settled(keys))
+                for key in keys:
+                    del self._unsettled[key]
+            self._outgoing.put(unsent)
+
+    def tune(self, limits: Limits) -> None:
+        self.send(protocol.Tune(limits))
+
+    def return_queued(self, *, handlers: Collection[str] = (), lanes: Collection[Lane] = ()) -> None:
+        if self._open:
+            self.send(protocol.Return(list(handlers), list(lanes)))
+
+    def return_or_interrupt(self, seqs: Collection[int], *, kill_after_s: float | None) -> None:
+        self.send(protocol.Stop(list(seqs), kill_after_s))
+
+    def report_running(self, receive: Callable[[list[RunningTask]], None]) -> None:
+        answer = self._ask(lambda number: protocol.AskRunning(number, RUNNING_MAX))
+        answer.add_done_callback(lambda _: None if answer.cancelled() else receive(self._own(answer.result().running)))
+
+    def longest(self, count: int) -> list[RunningTask]:
+        """Return the longest-running tasks, or none if the worker does not answer."""
+        answer = self._answer(lambda number: protocol.AskRunning(number, count)) if self._open else None
+        return [] if answer is None else self._own(answer.running)
+
+    def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
+        answer = self._answer(lambda number: protocol.AskPlace(number, seq, handler, kind))
+        return (answer and answer.place) or TaskPlace()
+
+    def use(self, handlers: Collection[str]) -> Mapping[str, tuple[int, int]]:
+        """Raise `ExecutorError` if the worker does not answer."""
+        if not self._open:
+            return dict.fromkeys(handlers, (0, 0))
+        if (answer := self._answer(lambda number: protocol.AskUse(number, list(handlers)))) is None:
+            raise ExecutorError("the worker does not answer")
+        return {name: answer.use.get(name, (0, 0)) for name in handlers}
+
+    def _own(self, tasks: Iterable[RunningTask]) -> list[RunningTask]:
+        return [task for task in tasks if task.key in self._open and 0 <= task.running_s < math.inf]
+
+    def _ask(self, question: Callable[[int], protocol.Question]) -> Future[protocol.Reply]:
+        number, answer = next(self._numbers), Future[protocol.Reply]()
+        with self._lock:
+            self._questions[number] = answer
+            self._questions.pop(number - QUESTIONS_MAX, None)
+        self.send(question(number))
+        return answer
+
+    def _answer(self, question: Callable[[int], protocol.Question]) -> protocol.Reply | None:
+        try:
+            return self._ask(question).result(ANSWER_S)
+        except TimeoutError:
+            return None
+
+    # The worker's messages.
+
+    def answered(self, answer: protocol.Reply) -> None:
+        with self._lock:
+            asked = self._questions.pop(answer.number, None)
+        if asked is not None:
+            asked.set_result(answer)
+
+    def reported(self, report: Report) -> None:
+        """Apply a report, in the order in which an executor calls its callbacks."""
+        is_open = self._open.__contains__
+        if report.room is not None and self._update_room(report.room, report):
+            self._inbox.wake()
+        if report.output:
+            self._reports.printed([(key, text[-OUTPUT_CHARACTERS_MAX:]) for key, text in report.output if is_open(key)])
+        if report.progress:
+            own = (
+                each for each in report.progress if is_open(each.key) and math.isfinite(each.done + (each.total or 0))
+            )
+            self._reports.progressed([each._replace(note=each.note[:NOTE_CHARS_MAX]) for each in own])
+        if costs := [(key, cost) for key, cost in report.costs if is_open(key)]:
+            self._inbox.corrected(costs)
+        if keys := self._close([key for key in report.done if self._open.get(key) != _CHECK]):
+            self._reports.done(keys)
+            self._inbox.ran(report.run_times)
+            self._inbox.done(keys)
+        if report.outcomes:
+            self._ended(report.outcomes)
+
+    def return_all(self) -> None:
+        """End the runs and checks that are still open, because the worker's executor has stopped without them."""
+        self._ended([Outcome(key, key, Status.RETURNED) for key in list(self._open)])
+
+    def _ended(self, reported: Iterable[Outcome]) -> None:
+        by_key = {one.seq: (_of_check if self._open.get(one.seq) == _CHECK else _of_run)(one) for one in reported}
+        if outcomes := [by_key[key] for key in self._close(by_key)]:
+            self._reports.ended(outcomes)
+            self._inbox.ended(outcomes)
+
+    def _update_room(self, room: Room, report: Report) -> bool:
+        """Return whether more tasks may be able to start than before."""
+        if report.forgets or len(self._profiles) > PROFILES_MAX:
+            self._profiles, self._undescribed = {}, {}
+        profiles = {name: _profile_of(each) for name, each in report.descriptions.items()}
+        is_same = all(
+            (old := self._profiles.get(name)) is not None and new._replace(mean_s=old.mean_s) == old
+            for name, new in profiles.items()
+        )
+        self._profiles |= profiles
+        for name in profiles:
+            self._undescribed.pop(name, None)
+        with self._lock:
+            before, self._snapshot, self._total_room = self._snapshot, _snapshot_of(room), room.total
+            self.waiting_tasks = room.waiting_tasks
+            while self._unaccounted and self._unaccounted[0][0] <= room.received:
+                self._unaccounted.popleft()
+            return not is_same or self._snapshot.may_have_more_room_than(before)
+
+    def _close(self, keys: Iterable[int]) -> list[int]:
+        """Return those of the keys whose outcomes were due, and accept no further ones for them."""
+        with self._lock:
+            closed = {key: self._open.pop(key) for key in keys if key in self._open}
+            self._unsettled |= {key: claim for key, claim in closed.items() if claim != _CHECK}
+        return list(closed)
+
+
+def _of_check(outcome: Outcome) -> Outcome:
+    answer, why = outcome.checked or (Answer.UNKNOWN, "the worker has sent no answer")
+    return Outcome(outcome.seq, outcome.seq, outcome.status, checked=CheckResult(answer, why[:TRACEBACK_CHARS_MAX]))
+
+
+def _of_run(outcome: Outcome) -> Outcome:
+    """Return the outcome within the bounds that an executor guarantees."""
+    key, _, status, result, error, traceback, wall_s, cpu_s, output, fault, _ = outcome
+    sizes = len(result or b""), len(fault.next_arguments or b"") + len(fault.next_after) if fault else 0
+    if max(sizes) > PAYLOAD_BYTES_MAX or not 0 <= wall_s < 1e9 or not 0 <= ((fault and fault.after_s) or 0) < math.inf:
+        return Outcome(key, key, Status.FAILED, error="the worker has reported an invalid outcome")
+    error, traceback = error and error[:TRACEBACK_CHARS_MAX], traceback and traceback[-2 * TRACEBACK_CHARS_MAX :]
+    return Outcome(
+        key, key, status, result, error, traceback, wall_s, cpu_s, output and output[-OUTPUT_CHARACTERS_MAX:], fault
+    )
+
+
+def _snapshot_of(room: Room) -> Snapshot:
+    return Snapshot(**{name: getattr(room, name) for name in Snapshot._fields})
+
+
+def _profile_of(description: Description) -> Profile:
+    return Profile(**{name: getattr(description, name) for name in Profile._fields})

@@ -1,0 +1,247 @@
+"""Attaches workers to this node, renews their leases, and ends their agents.
+
+A worker attaches in four steps, which the thread of its connection takes:
+
+1. Store its manifest in the ledger, unless a worker with the same code has done so.
+2. Attach it in the ledger. That renews or opens its session, and fences its previous host.
+3. Release the claims whose tasks never reached it (`adoption.py`).
+4. Start its agent, which adopts its runs.
+
+The thread `workers` runs while there are agents. One command renews the leases of all that have asked for it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import secrets
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import Future
+from functools import partial
+from typing import Any
+
+from quorate.cluster.node.flow.node_state import NodeContext
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.lifecycle.ledger_calls import CALL_KEYS_MAX
+from quorate.cluster.node.limits.limit_commands import Kind
+from quorate.cluster.node.members import workers_table
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_7
+from quorate.cluster.node.members.worker_catalog import WorkerCatalog
+from quorate.cluster.node.workers.adoption import plan_adoption
+from quorate.cluster.node.workers.agent import Agent, Attachment, Host
+from quorate.cluster.node.workers.connection import Connection
+from quorate.cluster.node.workers.worker_load import WorkerTotals
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.workers.manifest import Manifest
+from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, Held, Hello
+from quorate.cluster.watched_thread import OnDemandThread
+from quorate.consensus import ConsensusError
+from quorate.consensus.guest_ledger import GuestLedger
+from quorate.executor import Guarantee, Label
+
+COMMAND_S = 5.0
+LAST_MARKS_S = 1.0  # how long a stopping node waits to record the outcomes that it has, which the next host could too
+STOPPING = "the node is stopping"
+
+_log = logging.getLogger(__name__)
+
+
+class NodesTooOld(Exception):
+    """The first worker with a session would shut out nodes of an earlier version."""
+
+
+class HostedWorkers:
+    """The agents of this node. Thread-safe.
+
+    Attributes:
+        agents: In the order in which they have attached. Replaced as a whole.
+        totals: The runs of all workers so far.
+    """
+
+    def __init__(self, context: NodeContext, catalog: WorkerCatalog) -> None:
+        self.agents: Sequence[Agent] = ()
+        self.totals = WorkerTotals()
+        self.catalog = catalog
+        self._context = context
+        self._host: Host | None = None
+        self._why_closed = "the node is starting"
+        self._lock = threading.Lock()
+        self._ended_histories: list[tuple[str, HistoryBuffer]] = []
+        self._ended_counts: dict[str, Counter[str]] = {"counters": Counter(), "retried": Counter(), "died": Counter()}
+        self._cancellations = 0
+        self._has_changed = threading.Event()
+        self._thread = OnDemandThread("workers", self._run, context.failed)
+        self.wake = self._has_changed.set
+
+    def open(self, host: Host) -> None:
+        """Accept workers from now on. The node's replica of the ledger must be current."""
+        with self._lock:
+            if self._why_closed != STOPPING:
+                self._host, self._why_closed = host, ""
+
+    def stop(self) -> None:
+        """Send the workers to other nodes, without waiting for their tasks."""
+        with self._lock:
+            self._why_closed, agents = STOPPING, self.agents
+        for agent in agents:
+            agent.disconnect(STOPPING)
+        deadline = time.monotonic() + LAST_MARKS_S
+        for agent in agents:
+            agent.flow.await_outcomes(deadline - time.monotonic())
+        self._thread.stopping.set()
+        self.wake()
+        self._thread.stop()
+        self._end(self.agents, STOPPING)
+
+    def rules_changed(self) -> None:
+        self.wake()
+        for agent in self.agents:
+            agent.inbox.wake()
+
+    def cancels_changed(self) -> None:
+        """Wake the agents for a new cancellation, but not for the acknowledgments of each other."""
+        if (number := self._context.cancels.state.number) != self._cancellations:
+            self._cancellations = number
+            for agent in self.agents:
+                agent.inbox.wake()
+
+    def permits_changed(self) -> None:
+        for agent in self.agents:
+            agent.flow.permits_changed()
+
+    # Attaching.
+
+    def require_open(self) -> Host:
+        """Raise `Unavailable` or `NodesTooOld` unless a worker can attach now."""
+        context, host = self._context, self._host
+        if self._why_closed or host is None:
+            raise Unavailable(self._why_closed)
+        if host.contact.is_cut_off:
+            raise Unavailable("the node cannot reach a quorum")
+        if self.catalog.table.is_unused and (older := context.others.older_than("0.7")):
+            if any(protocol < LINK_PROTOCOL_0_7 for protocol in context.ledger.peer_protocols().values()):
+                raise NodesTooOld(f"these nodes are older than version 0.7: {', '.join(older)}")
+            raise Unavailable(f"the version of these nodes is not known yet: {', '.join(older)}")
+        return host
+
+    def attach(self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held], to: Connection) -> Agent:
+        """Start the agent of a worker. Raises `Unavailable`, `NodesTooOld`, and `HandlerError` to reject the worker."""
+        host = self.require_open()
+        for handler in manifest.handlers.values():
+            handler.promises(default=Guarantee(self._context.settings.guarantee))
+        try:
+            attachment = self._attach_in_ledger(hello, greeted_s, manifest, held)
+        except ConsensusError as error:
+            raise Unavailable(f"the worker could not be attached: {error}") from error
+        self._context.others.refresh_workers()
+        with self._lock:
+            if self._why_closed:
+                raise Unavailable(self._why_closed)
+            agent = Agent(host, attachment, to)
+            self._apply_disabled([agent])
+            agent.start()
+            self.agents = [*self.agents, agent]
+        self._thread.start()
+        self._context.limits.has_changed.set()  # sends the node's status
+        values = hello.name, attachment.ledger.session, len(manifest.handlers), len(attachment.runs)
+        _log.info("worker_attached worker=%s session=%d handlers=%d tasks=%d", *values)
+        return agent
+
+    def _attach_in_ledger(self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held]) -> Attachment:
+        ledger, table = self._context.ledger, self.catalog.table
+        if (stored := table.manifests.get(manifest.digest)) is None or not stored.is_complete:
+            for command in workers_table.declare(manifest.digest, manifest.names_digest, manifest.data):
+                ledger.command(command, timeout_s=COMMAND_S)
+        identity = hashlib.sha256(hello.secret).digest()[:16]
+        command = workers_table.attach(identity, hello.epoch, hello.name, manifest.digest, secrets.token_bytes(32))
+        session = ledger.command(command, timeout_s=COMMAND_S)
+        registration = table.workers.get(identity)
+        if registration is None or (registration.session, registration.epoch) != (session, hello.epoch):
+            raise Unavailable("the worker has attached on a later connection")
+        guest = GuestLedger(ledger, session, workers_table.acting_as(session, hello.epoch))
+        runs, to_release = plan_adoption(held, registration.seal, session, ledger)
+        for start in range(0, len(to_release), CALL_KEYS_MAX):
+            guest.release(to_release[start : start + CALL_KEYS_MAX], timeout_s=COMMAND_S)
+        return Attachment(hello, greeted_s, registration, manifest, guest, runs)
+
+    # The thread `workers`.
+
+    def _run(self) -> None:
+        renew_at = 0.0
+        while self.agents and not self._thread.stopping.is_set():
+            self._has_changed.clear()
+            self._end_finished()
+            self._apply_disabled(self.agents)
+            for agent in self.agents:
+                agent.follow_cluster()
+            if (now := time.monotonic()) >= renew_at:
+                renew_at = now + self._context.timings.lease_s / BEATS_PER_LEASE
+                self._renew()
+            self._has_changed.wait(renew_at - now)
+
+    def _apply_disabled(self, agents: Sequence[Agent]) -> None:
+        disabled = self._context.limits.table.state.paused_names(Kind.SOURCE)
+        for agent in agents:
+            agent.flow.is_drained = bool(disabled) and self.catalog.source_name(agent.manifest) in disabled
+
+    def _renew(self) -> None:
+        beats = [(agent, beat) for agent in self.agents if (beat := agent.take_beat()) is not None]
+        if beats:
+            command = workers_table.renew([agent.registration[:2] for agent, _ in beats])
+            self._context.ledger.command_future(command, timeout_s=COMMAND_S).add_done_callback(
+                partial(_renewed, beats)
+            )
+
+    def _end_finished(self) -> None:
+        agents, table = self.agents, self.catalog.table  # read first, so that the ledger knows each of their sessions
+        sessions = {each.number for each in self._context.ledger.sessions() if each.open}
+        self._end([agent for agent in agents if agent.is_broken], "its agent has failed")
+        self._end([agent for agent in agents if agent.registration.session not in sessions], "its session has ended")
+        self._end([agent for agent in agents if not table.is_current(*agent.registration[:2])], "it has moved")
+
+    def _end(self, agents: Sequence[Agent], why: str) -> None:
+        for agent in (each for each in agents if each in self.agents):
+            agent.stop(why)
+            with self._lock:
+                self.agents = [each for each in self.agents if each is not agent]
+                self._ended_histories.append((agent.name, agent.history))
+                for name, counts in self._ended_counts.items():
+                    counts.update(_COUNTS[name](agent))
+            _log.info("worker_detached worker=%s session=%d why=%s", agent.name, agent.registration.session, why)
+
+    # What the node adds to its own figures.
+
+    def counts(self, name: str) -> Counter[str]:
+        """Return the sum of the `counters`, the `retried` or the `died` of all agents so far."""
+        with self._lock:
+            total = self._ended_counts[name].copy()
+            for agent in self.agents:
+                total.update(_COUNTS[name](agent))
+        return total
+
+    def labels(self) -> list[Label]:
+        return [label for agent in self.agents for label in agent.load.labels.values()]
+
+    def take_histories(self) -> list[tuple[str, HistoryBuffer]]:
+        """Return each worker's name and finished runs. Those of an agent that has ended are returned once."""
+        with self._lock:
+            ended, self._ended_histories = self._ended_histories, []
+            return [*ended, *((agent.name, agent.history) for agent in self.agents)]
+
+
+_COUNTS: Mapping[str, Callable[[Agent], Mapping[str, int]]] = {
+    "counters": lambda agent: agent.flow.counters,
+    "retried": lambda agent: agent.flow.retried(),
+    "died": lambda agent: agent.flow.died(),
+}
+
+
+def _renewed(beats: Sequence[tuple[Agent, tuple[int, float]]], answer: Future[Any]) -> None:
+    """Pass on the renewals that the ledger has confirmed. After a failure, the next beats are renewed instead."""
+    if not answer.cancelled() and answer.exception() is None:
+        for (agent, beat), is_renewed in zip(beats, answer.result(), strict=True):
+            if is_renewed:
+                agent.renewed(*beat)

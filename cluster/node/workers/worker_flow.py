@@ -1,0 +1,73 @@
+"""The flow thread of a worker's agent. It owns no partitions, so it only borrows."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from quorate.cluster.clocks import polling
+from quorate.cluster.kafka.consuming.log_scanner import LogScanner
+from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.flow.flow_thread import DRAIN_POLL_S, FlowThread
+from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage
+from quorate.cluster.node.flow.node_state import FlowContext
+from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.lifecycle.events import RecordsArrived, RunAdopted
+from quorate.cluster.node.workers.adoption import AdoptedRun
+from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
+from quorate.cluster.node.workers.loan_router import LoanRouter
+from quorate.cluster.values.formats.envelope import encode_key
+
+
+class WorkerFlow(FlowThread):
+    """`proxy` is the context's executor, and `adopted` are the runs with which the worker has attached."""
+
+    tick_s = 0.25  # the worker reports every change of its room, so nothing has to be polled
+
+    def __init__(
+        self,
+        context: FlowContext,
+        scanner: LogScanner,
+        producer: TaskProducer,
+        inbox: FlowInbox,
+        history: HistoryBuffer,
+        *,
+        proxy: ExecutorProxy,
+        router: LoanRouter,
+        adopted: Sequence[AdoptedRun],
+    ) -> None:
+        self.first_number = router.new_first_number()
+        super().__init__(context, scanner, producer, inbox, history, first_number=self.first_number)
+        self._proxy = proxy
+        self._router = router
+        self._adopted = adopted
+        self.has_seen = self._tasks.has_seen
+        proxy.life = self._tasks.life
+        proxy.adopt(run.ticket for run in adopted)
+        inbox.wake()
+
+    def await_outcomes(self, timeout_s: float) -> bool:
+        """Wait until only tasks that the worker has are left in flight. Return False at the deadline."""
+        return any(len(self._tasks) <= len(self._proxy) for _ in polling(timeout_s, DRAIN_POLL_S))
+
+    def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
+        if self._adopted:
+            self._adopt(now, wall_ms)
+        super()._turn(items, now, wall_ms)
+        self._proxy.flush(now)
+        if any(type(item) is PeerMessage for item in items):
+            self._router.pass_on(self._queues.offered_handlers)
+
+    def _adopt(self, now: float, wall_ms: int) -> None:
+        tasks, adopted, self._adopted = self._tasks, self._adopted, ()
+        self._permits.account.tick(now, wall_ms)
+        tasks.apply_cancellations(now)
+        tasks.receive(now)  # opens the session
+        for ticket, is_recovered, is_stopped, has_ended in adopted:
+            has_permit = not has_ended and ticket.session == self._context.ledger.session
+            records = self._queues.adopt(ticket.queue, encode_key(ticket.key), ticket.value, is_running=has_permit)
+            [arrival] = tasks.classifier.events(records, {})
+            assert isinstance(arrival, RecordsArrived), "the record was decoded before it got its ticket"
+            claim = {"attempt": ticket.attempt, "session": ticket.session}
+            tasks.adopt(
+                RunAdopted(record=arrival.records[0], is_recovered=is_recovered, is_stopped=is_stopped, **claim), now
+            )

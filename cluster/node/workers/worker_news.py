@@ -1,0 +1,82 @@
+"""Adds a node's workers to the status that it sends to the other nodes."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+from dataclasses import replace
+
+from quorate.cluster.node.load.backlog_counts import LaneLoad
+from quorate.cluster.node.load.work_left import RunTotals
+from quorate.cluster.node.members.node_news import NodeNews, WorkerNews
+from quorate.cluster.node.workers.agent import Agent
+from quorate.cluster.values.log.reasons import Reach, Reason, Waiting, deciding
+
+
+def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
+    """Return the node's own status with the figures of its connected workers added."""
+    if not (agents := [agent for agent in agents if agent.is_connected]):
+        return news
+    finished = Counter({name: each.finished for name, each in news.runs.items()})
+    total_s = defaultdict(float, {name: mean_s * finished[name] for name, mean_s in news.run_s.items()})
+    running, ages_s = (
+        Counter(news.running),
+        defaultdict(float, {name: each.running_s for name, each in news.runs.items()}),
+    )
+    for agent in agents:
+        for name, (count, mean_s) in agent.load.measured.items():
+            finished[name] += count
+            total_s[name] += count * mean_s
+        for name, (count, age_s) in agent.load.status.running.items():
+            running[name] += count
+            ages_s[name] += age_s
+    taking = [agent for agent in agents if agent.is_taking]
+    return replace(
+        news,
+        lanes=_lanes(news, taking),
+        run_s={name: total / finished[name] for name, total in total_s.items() if total},
+        runs={name: RunTotals(finished[name], round(ages_s[name], 3)) for name in {**running, **finished, **ages_s}},
+        running=+running,
+        index=replace(news.index, reasons=_reasons(news.index.reasons, taking)),
+        workers=[_row(agent) for agent in agents],
+    )
+
+
+def _row(agent: Agent) -> WorkerNews:
+    status = agent.load.status
+    return WorkerNews(
+        name=agent.name,
+        session=agent.registration.session,
+        manifest=agent.manifest.digest.hex(),
+        version=agent.version,
+        since_ms=agent.since_ms,
+        why_not_ready=status.why_not_ready or ("its handlers are disabled" if agent.flow.is_drained else ""),
+        slots=max((lane.slots for lane in status.lanes.values()), default=0),
+        running=sum(count for count, _ in status.running.values()),
+        done=agent.load.done,
+        failed=agent.load.failed,
+    )
+
+
+def _lanes(news: NodeNews, agents: Sequence[Agent]) -> dict[str, LaneLoad]:
+    """Add up the slots of each lane. Its mean run time is weighted by the slots that have measured one."""
+    rows = [(lane, each.slots, each.mean_s) for lane, each in news.lanes.items()]
+    rows += ((lane.value, one.slots, one.mean_s) for agent in agents for lane, one in agent.load.status.lanes.items())
+    slots, weights, totals_s = Counter[str](), Counter[str](), defaultdict[str, float](float)
+    for lane, count, mean_s in rows:
+        slots[lane] += count
+        weights[lane] += max(1, count) * (mean_s > 0)
+        totals_s[lane] += max(1, count) * mean_s
+    return {lane: LaneLoad(slots=count, mean_s=totals_s[lane] / (weights[lane] or 1)) for lane, count in slots.items()}
+
+
+def _reasons(own: Sequence[Waiting], agents: Sequence[Agent]) -> tuple[Waiting, ...]:
+    """Add the workers' reasons. They replace one that only says that the node itself cannot run the tasks."""
+    rows = [row for agent in agents for row in agent.flow.summary.reasons]
+    stops: dict[str, set[Reason]] = defaultdict(set)
+    for handler, reason, tasks in rows:
+        if not tasks:
+            stops[handler].add(reason)
+    kept = (row for row in own if row.tasks or row.handler not in stops or row.reason.cause.reach is not Reach.ABSENT)
+    added = (Waiting(handler, one) for handler, each in stops.items() for one in deciding([one] for one in each))
+    return (*kept, *(row for row in rows if row.tasks), *added)
