@@ -1,12 +1,15 @@
-"""`quorate worker`: runs a remote worker for Python handlers in the foreground until SIGTERM or SIGINT."""
+"""`quorate worker`: runs a worker for Python handlers in the foreground until SIGTERM or SIGINT."""
 
 from __future__ import annotations
 
+import logging
+import os
 import signal
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 import typer
 
@@ -17,45 +20,59 @@ from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
-from quorate.cluster.values.definition import about, help_of, option
+from quorate.cluster.values.definition import help_of, option
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import QUEUES_NEED_APP, NodeSettings
+from quorate.cluster.values.timings import GATHER_GAP_S
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
 
 if TYPE_CHECKING:
-    from quorate.executor.rpc import RemoteWorker
+    from quorate.executor.rpc import Access
 
 GRACE_MAX_S = 86_400.0  # as for a node
 POLL_S = 0.2  # polling interval for the start and for a refusal by the node; signals are noticed immediately
+
+_log = logging.getLogger(__name__)
+
+
+class _Program(Protocol):
+    """A `Worker` or a `RemoteWorker`."""
+
+    def start(self) -> None: ...
+
+    def stop(self, grace_s: float) -> None: ...
+
+    def wait(self, timeout_s: float) -> bool:
+        """Return whether the worker has ended, or raise the error that has ended it."""
+
+    def why_not_ready(self) -> str: ...
 
 
 @dataclass(frozen=True, kw_only=True)
 class WorkerSettings:
     """The options of `quorate worker`."""
 
-    node: str = field(
-        metadata=about(
-            "HOST:PORT of the node to work for (its --workers-listen address). With a comma-separated list, the worker "
-            "moves to another node if its own is lost."
-        )
-    )
-    spread: bool = option(
-        False,
-        "Serve the node in --node that has the fewest workers with the same handlers, and move between tasks to keep "
-        "the numbers even.",
-    )
+    api: str = option("", "Comma-separated API addresses of the nodes. The worker connects to one that responds.")
+    node: str = option("", "Instead of --api: comma-separated --workers-listen addresses of the nodes.")
+    spread: bool = option(False, "Try the addresses in --node in random order, as those in --api always are.")
     handlers: tuple[str, ...] = option((), help_of(NodeSettings, "handlers"))
     preload: bool = option(False, help_of(NodeSettings, "preload"))
     celery_app: str = option("", help_of(NodeSettings, "celery_app"))
     celery_queues: tuple[str, ...] = option((), help_of(NodeSettings, "celery_queues"))
-    slots: int | None = option(None, "Maximum number of concurrent tasks. Default: two per CPU core.")
+    slots: int | None = option(None, "Maximum number of concurrent tasks. Default: as many as the machine can run.")
+    memory_mb: int | None = option(
+        None,
+        "Megabytes of memory that all its processes should use together. It starts fewer tasks as it approaches this. "
+        "Default: the limit of its control group or machine.",
+    )
     grace_s: float = option(10.0, help_of(NodeSettings, "grace_s"))
     probes: str = option("", "HOST:PORT of the HTTP server for the /livez and /readyz health checks. Default: none.")
     name: str | None = option(None, "Name of this worker in logs and commands. Default: host name and process ID.")
     token_file: Path | None = option(
         None,
-        "File with the token that authenticates this worker to the node. Or set QUORATE_WORKERS_TOKEN.",
+        "File with the worker's token, which is read again when it changes. Or set QUORATE_TOKEN with --api, or "
+        "QUORATE_WORKERS_TOKEN with --node.",
         env="QUORATE_WORKERS_TOKEN_FILE",
     )
     ca: Path | None = option(
@@ -77,16 +94,12 @@ def worker(
     ] = None,
     log: LogOption = LogForm.TEXT,
 ) -> None:
-    """Run a remote worker that executes Python handlers for a node, until SIGTERM or Ctrl-C."""
+    """Run a worker that executes Python handlers for a cluster, until SIGTERM or Ctrl-C."""
     if settings.grace_s > GRACE_MAX_S:
         raise error_exit(f"--grace-s is {settings.grace_s:g}: use 0 to {GRACE_MAX_S:g} seconds", EXIT_REFUSED)
     stop = StopFlag()
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, stop.set)
-    # Other commands start faster without these imports.
-    from quorate.cluster.server.probes import serving_probes
-    from quorate.executor.rpc import Access, RemoteWorker, read_token
-
     add_cwd_to_path()
     log_to_stderr(log)
     if settings.celery_queues and not settings.celery_app:
@@ -94,41 +107,81 @@ def worker(
     celery = CeleryOptions(settings.celery_app, settings.celery_queues, settings.name or "")
     if not (sources := module_sources(settings.handlers, celery, preload=settings.preload)):
         raise error_exit("no handlers: name modules with --handlers, or give --celery-app", EXIT_REFUSED)
+    if not (settings.node or settings.api):
+        raise error_exit("no cluster given: use --api HOST:PORT, or set QUORATE_API", EXIT_REFUSED)
     try:
-        token = read_token(settings.token_file)
-        access = Access(ca=settings.ca, certificate=settings.certificate, key=settings.key, token=token)
-        remote_worker = RemoteWorker(
-            settings.node,
-            (),
-            sources=sources,
-            name=settings.name,
-            slots=settings.slots,
-            access=access,
-            insecure=settings.insecure,
-            task_log=log,
-            worker_memory_mb=worker_memory_mb,
-            spread=settings.spread,
-        )
-        with serving_probes(settings.probes, remote_worker.why_not_ready):
-            _run(remote_worker, settings, stop)
+        _serve(settings, stop, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
     except HandlerLoadError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     except (ExecutorError, SettingsError) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
 
 
-def _run(remote_worker: RemoteWorker, settings: WorkerSettings, stop: StopFlag) -> None:
+def _serve(settings: WorkerSettings, stop: StopFlag, **options: Any) -> None:
+    """Run a worker with a session, or a remote worker if its nodes are too old. `options` are the executor's."""
+    # Other commands start faster without these imports.
+    from quorate.cluster.server.probes import serving_probes
+    from quorate.cluster.worker.worker import SessionsUnsupported, Worker
+    from quorate.executor import Executor
+    from quorate.executor.internal_api import NodeList
+
+    access = _workers_access(settings) if settings.node else _api_access(settings)
+    nodes = NodeList(settings.node or settings.api, access, insecure=settings.insecure, spread=False)
+    if settings.spread or not settings.node:
+        nodes.shuffle()
+    options["slots"] = settings.slots
+    new_executor = partial(Executor, **options, memory_mb=settings.memory_mb, gather_gap_s=GATHER_GAP_S)
+    name = settings.name or f"{os.uname().nodename}-{os.getpid()}"
+    current: _Program = Worker(name, nodes, access, new_executor, awaits_upgrade=not settings.node)
+    with serving_probes(settings.probes, lambda: current.why_not_ready()):
+        try:
+            _run(current, settings, stop)
+        except SessionsUnsupported as error:
+            from quorate.executor.rpc import RemoteWorker
+
+            _log.warning("%s; working without a session until this worker restarts", error)
+            connection: dict[str, Any] = {"access": access, "insecure": settings.insecure, "spread": settings.spread}
+            current = RemoteWorker(settings.node, (), name=name, **connection, **options)
+            _run(current, settings, stop, is_announced=True)
+
+
+def _workers_access(settings: WorkerSettings) -> Access:
+    from quorate.executor.rpc import Access, read_token
+
+    token = None if settings.token_file else read_token(None)
+    return Access(
+        ca=settings.ca, certificate=settings.certificate, key=settings.key, token=token, token_file=settings.token_file
+    )
+
+
+def _api_access(settings: WorkerSettings) -> Access:
+    """Return a client's credentials, overridden by the options. Handlers inherit them through the environment."""
+    from quorate.cluster.client.api_access import api_access
+    from quorate.executor.rpc import Access
+
+    os.environ["QUORATE_API"] = settings.api
+    files = {"TOKEN_FILE": settings.token_file, "CA": settings.ca, "CERTIFICATE": settings.certificate}
+    os.environ.update({f"QUORATE_{name}": str(path.absolute()) for name, path in files.items() if path is not None})
+    if settings.token_file is not None:
+        os.environ.pop("QUORATE_TOKEN", None)
+    if settings.key is not None and settings.key != (settings.certificate or Path()).with_suffix(".key"):
+        raise SettingsError("with --api, the key must be next to --certificate and have the suffix .key")
+    _, access = api_access(settings.api, "", "", "")
+    return access or Access()
+
+
+def _run(program: _Program, settings: WorkerSettings, stop: StopFlag, *, is_announced: bool = False) -> None:
     """Run the worker until `stop` is set. It starts in another thread, so that a signal also ends slow imports."""
     with ThreadPoolExecutor(1, thread_name_prefix="start") as thread:
-        start = thread.submit(remote_worker.start)
+        start = thread.submit(program.start)
         try:
             while not wait([start], POLL_S).done:
                 if stop.is_set:
                     return
             start.result()
-            echo(f"worker for {settings.node} is ready")
-            # `remote_worker.wait(0.0)` polls whether the worker has ended, and raises if the node has refused it.
-            while not stop.wait(POLL_S) and not remote_worker.wait(0.0):
+            if not is_announced:
+                echo(f"worker for {settings.node or settings.api} is ready")
+            while not stop.wait(POLL_S) and not program.wait(0.0):
                 pass
         finally:
-            remote_worker.stop(settings.grace_s)
+            program.stop(settings.grace_s)

@@ -1,0 +1,281 @@
+"""`Worker` keeps a connection to one of its nodes, and moves to another when that node stops renewing its lease.
+
+The thread `connection` receives and reconnects, and a gRPC thread sends. The thread `beats` asks for renewals and
+watches the lease. `session.py` decides what the messages mean.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+import secrets
+import threading
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from importlib import metadata
+from typing import Any
+
+import grpc
+import msgspec
+
+from quorate.cluster.values.workers import protocol
+from quorate.cluster.values.workers.manifest import Manifest, encode_manifest
+from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, FromWorker, encode_frames
+from quorate.cluster.watched_thread import WatchedThread
+from quorate.cluster.worker.health import Statuses, source_problem
+from quorate.cluster.worker.session import WorkerSession
+from quorate.executor import Executor, ExecutorError
+from quorate.executor.internal_api import Access, NodeList
+
+START_S = 300.0  # for importing the handlers, as on a node
+RECONNECT_S = (0.05, 2.0)  # bounds of the exponential backoff, before jitter
+URGENT_RECONNECT_S = 0.25  # the upper bound while running tasks depend on the lease
+PATIENCE = 0.35  # the share of a lease after which a host that has not renewed it is given up
+ATTACH_S = 15.0  # how long a host has to answer a worker that has no lease to lose
+FIRST_BEAT_S = 0.5  # the interval of `beats` until the length of a lease is known
+GOODBYE_S = 5.0  # how long a stopping worker waits for its last outcomes to be recorded
+DIAGNOSIS_S = 1.0
+REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT)
+
+_log = logging.getLogger(__name__)
+
+
+class SessionsUnsupported(ExecutorError):
+    """The nodes are too old for workers with sessions, or are a bare `Executor`."""
+
+
+@dataclass(slots=True)
+class _Connection:
+    """One call. `unsent` has the messages before the `Welcome`, and `why_ended` is set once the call is over."""
+
+    node: str
+    manifest: Manifest
+    opened_s: float
+    unsent: list[FromWorker] = field(default_factory=list)
+    call: Any = None
+    why_ended: str = ""
+    has_said_goodbye: bool = False
+
+
+class Worker:
+    """Runs tasks for a cluster from `start` until `stop`.
+
+    Args:
+        name: Its name in logs and commands.
+        nodes: The nodes that may be its host.
+        access: The credentials for them.
+        new_executor: Creates the executor, given its callbacks as keyword arguments.
+        awaits_upgrade: Keep trying nodes that are too old, instead of failing with `SessionsUnsupported`.
+
+    Attributes:
+        failure: The error that has ended the worker, if any. Call `stop` when it is set.
+    """
+
+    def __init__(
+        self, name: str, nodes: NodeList, access: Access, new_executor: Callable[..., Executor], *, awaits_upgrade: bool
+    ) -> None:
+        self.failure: BaseException | None = None
+        self._name = name
+        self._nodes = nodes
+        self._access = access
+        self._awaits_upgrade = awaits_upgrade
+        self._session = WorkerSession(new_executor)
+        self._executor, self._changed = self._session.executor, self._session.changed
+        self._statuses, self._status_lock = Statuses(self._executor), threading.Lock()
+        self._secret, self._epoch = secrets.token_bytes(32), 0
+        self._connection: _Connection | None = None
+        self._why_detached, self._problem = "it is starting", ""
+        self._is_stopping = self._has_stopped_executor = self._has_left = False
+        self._beat_now = threading.Event()
+        self._connecting = WatchedThread("connection", self._connect_until_left, self._fail, self._hang_up, 0.0)
+        self._beats = WatchedThread("beats", self._beat_until_stopped, self._fail, self._beat_now.set)
+
+    def start(self) -> None:
+        """Load the handlers, and connect in the background. Raises `HandlerLoadError` and `HandlerError`."""
+        self._executor.start(START_S)
+        self._manifest = encode_manifest(list(self._executor.handlers.values()))
+        self._problem = source_problem(self._executor.sources())
+        self._why_detached = "it is not connected: no node has responded yet"
+        self._beats.start()
+        self._connecting.start()
+
+    def stop(self, grace_s: float) -> None:
+        """Take no more tasks, give the running ones `grace_s` to finish, report them and close the session."""
+        with self._changed:
+            self._is_stopping = True
+            self._session.send(protocol.Leaving())
+        self._executor.stop(grace_s)
+        with self._changed:
+            self._has_stopped_executor = True
+            self._changed.notify_all()
+            self._changed.wait_for(lambda: self._has_left or not self._has_reason_to_stay(), GOODBYE_S)
+        self._connecting.stop()
+        self._beats.stop()
+
+    def wait(self, timeout_s: float) -> bool:
+        """Wait until the worker has failed, and raise its `failure`. Return False after the timeout."""
+        with self._changed:
+            self._changed.wait_for(lambda: self.failure is not None, timeout_s)
+        if self.failure is not None:
+            raise self.failure
+        return False
+
+    def why_not_ready(self) -> str:
+        """Return why the worker is unable to run some or all of its tasks, or ""."""
+        with self._changed:
+            if self.failure is not None:
+                return f"it failed: {self.failure}"
+            if self._is_stopping:
+                return "it is stopping"
+            if not self._session.is_attached:
+                return self._why_detached
+            return self._problem or self._session.handed_back.problem(time.monotonic())
+
+    def _fail(self, error: BaseException) -> None:
+        with self._changed:
+            self.failure = self.failure or error
+            self._changed.notify_all()
+
+    def _has_reason_to_stay(self) -> bool:
+        """Return whether a stopping worker has a session to close, or outcomes to report."""
+        return self._connecting.is_alive() and (self._session.is_attached or bool(self._session.runs))
+
+    def _hang_up(self, why: str = "the worker is stopping") -> None:
+        with self._changed:
+            if (connection := self._connection) is not None and not connection.why_ended:
+                connection.why_ended = why
+                connection.call.cancel()
+            self._changed.notify_all()
+
+    # The thread `beats`.
+
+    def _beat_until_stopped(self) -> None:
+        session = self._session
+        while not self._beats.stopping.is_set():
+            self._beat_now.clear()
+            if not self._has_stopped_executor:
+                self._examine_executor()
+            if session.is_attached:
+                session.beat(self._status())
+            patience_s = PATIENCE * session.lease_s if session.has_lease else ATTACH_S
+            if (connection := self._connection) and time.monotonic() > max(
+                connection.opened_s, session.renewed_s
+            ) + patience_s:
+                self._hang_up(f"it has not renewed the worker's lease for {patience_s:g} s")
+            self._beat_now.wait(min(session.lease_s / BEATS_PER_LEASE or FIRST_BEAT_S, session.watch_lease()))
+
+    def _examine_executor(self) -> None:
+        if self._executor.failure is not None:
+            raise ExecutorError(f"the executor has stopped: {self._executor.failure}")
+        self._problem = source_problem(self._executor.sources())
+        if (handlers := dict(self._executor.handlers)) != self._manifest.handlers and not self._is_stopping:
+            self._manifest = encode_manifest(handlers.values())
+            self._hang_up("the worker's handlers have changed")
+
+    def _status(self) -> protocol.WorkerStatus | None:
+        why_not_ready = self.why_not_ready()
+        with self._status_lock:
+            return self._statuses.next(why_not_ready)
+
+    # The thread `connection`.
+
+    def _connect_until_left(self) -> None:
+        wait_min_s, wait_max_s = RECONNECT_S
+        wait_s, stopping = wait_min_s, self._connecting.stopping
+        while not (stopping.is_set() or self._has_left):
+            began_s = time.monotonic()
+            with self._nodes.open_channel() as channel:
+                self._serve(channel)
+            wait_s = wait_min_s if time.monotonic() - began_s > wait_max_s else min(2 * wait_s, wait_max_s)
+            is_urgent = self._session.has_lease and bool(self._session.runs)
+            stopping.wait(random.uniform(0.5, 1.0) * (min(wait_s, URGENT_RECONNECT_S) if is_urgent else wait_s))
+
+    def _serve(self, channel: grpc.Channel) -> None:
+        """Make one call, and receive its messages until it ends."""
+        session, work = self._session, channel.stream_stream(f"/{protocol.SERVICE}/{protocol.METHOD}", None, None)
+        with self._changed:
+            if self._connecting.stopping.is_set():
+                return
+            self._epoch += 1
+            held, manifest = session.runs.held(), self._manifest
+            version = metadata.version("quorate")
+            identity = protocol.PROTOCOL, self._name, version, self._secret, self._epoch
+            hello = protocol.Hello(*identity, manifest.digest, len(held), self._is_stopping)
+            connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic(), [hello, *held])
+            connection.call = work(self._frames(connection), metadata=self._access.headers())
+        why = "it has ended the connection"
+        try:
+            for frame in connection.call:
+                for message in protocol.decode_to_worker(frame):
+                    self._receive(connection, message)
+            self._has_left = connection.has_said_goodbye
+        except msgspec.DecodeError as error:
+            why = f"it has sent an invalid message: {error}"
+        except grpc.RpcError as error:
+            why = connection.why_ended or self._why_refused(connection.node, error)
+        finally:
+            self._hang_up(why)
+            with self._changed:
+                self._connection, self._why_detached = None, f"it is not connected: node {connection.node}: {why}"
+                session.detached()
+        if not (self._has_left or self._connecting.stopping.is_set()):
+            _log.warning("node %s: %s; reconnecting", connection.node, why)
+            self._nodes.rotate()
+
+    def _why_refused(self, node: str, error: grpc.RpcError) -> str:
+        """Return why a call has failed. Raise `ExecutorError` if the worker's first attempts can never succeed.
+
+        Once a node has accepted the worker, a refusal may be temporary, as while a token is being replaced.
+        """
+        why, code, is_new = error.details() or "", error.code(), not self._session.number
+        if code is grpc.StatusCode.UNIMPLEMENTED:
+            why = "the cluster has nodes that are older than version 0.7"
+            if is_new and not self._awaits_upgrade:
+                raise SessionsUnsupported(why)
+        elif code in REFUSALS and is_new:
+            raise ExecutorError(f"cannot join node {node}: {why}")
+        elif code is grpc.StatusCode.UNAVAILABLE and is_new and self._access.trouble_with(node, DIAGNOSIS_S):
+            self._connecting.stopping.wait(DIAGNOSIS_S)  # a node that starts or stops can break off one handshake
+            if problem := self._access.trouble_with(node, DIAGNOSIS_S):
+                raise ExecutorError(f"cannot join node {node}: {problem}")
+        return why
+
+    def _receive(self, connection: _Connection, message: protocol.ToWorker) -> None:
+        match message:
+            case protocol.NeedManifest():
+                with self._changed:
+                    connection.unsent.append(protocol.Declarations(connection.manifest.data))
+                    self._changed.notify_all()
+            case protocol.Welcome():
+                _log.info("attached node=%s session=%d tasks=%d", message.host, message.session, len(message.adopted))
+                with self._status_lock:
+                    self._statuses.start_again()
+                with self._changed:
+                    self._session.welcomed(message, connection.opened_s)
+                    if self._is_stopping:
+                        self._session.send(protocol.Leaving())
+                self._beat_now.set()
+            case _:
+                self._session.receive(message)
+
+    # gRPC's thread.
+
+    def _frames(self, connection: _Connection) -> Iterator[bytes]:
+        """Yield the frames of one call. gRPC asks for the next when it has sent one, so slow links get larger ones."""
+        session = self._session
+        while not connection.why_ended:
+            with self._changed:
+                is_idle = self._has_stopped_executor and not session.runs.has_unfinished
+                is_goodbye_due = is_idle and session.is_attached and not connection.has_said_goodbye
+                if (wait_s := session.wait_s()) != 0.0 and not (connection.unsent or is_goodbye_due):
+                    if not connection.why_ended:
+                        self._changed.wait(wait_s)
+                    continue
+                messages, connection.unsent = connection.unsent, []
+                if session.is_attached and not connection.why_ended:
+                    messages += session.take_messages()
+            if is_goodbye_due:
+                connection.has_said_goodbye = True
+                messages.append(protocol.Goodbye(self._status()))
+            yield from encode_frames(messages)
