@@ -72,6 +72,7 @@ class HostedWorkers:
         self._ended_histories: list[tuple[str, HistoryBuffer]] = []
         self._ended_counts: dict[str, Counter[str]] = {"counters": Counter(), "retried": Counter(), "died": Counter()}
         self._cancellations = 0
+        self._renew_at = 0.0
         self._has_changed = threading.Event()
         self._thread = OnDemandThread("workers", self._run, context.failed)
         self.wake = self._has_changed.set
@@ -170,17 +171,20 @@ class HostedWorkers:
     # The thread `workers`.
 
     def _run(self) -> None:
-        renew_at = 0.0
         while self.agents and not self._thread.stopping.is_set():
             self._has_changed.clear()
-            self._end_finished()
-            self._apply_disabled(self.agents)
-            for agent in self.agents:
-                agent.follow_cluster()
-            if (now := time.monotonic()) >= renew_at:
-                renew_at = now + self._context.timings.lease_s / BEATS_PER_LEASE
-                self._renew()
-            self._has_changed.wait(renew_at - now)
+            self._has_changed.wait(self._turn(time.monotonic()))
+
+    def _turn(self, now: float) -> float:
+        """Update the agents and renew their leases. Return the seconds until the next renewal."""
+        self._end_finished()
+        self._apply_disabled(self.agents)
+        for agent in self.agents:
+            agent.follow_cluster()
+        if now >= self._renew_at:
+            self._renew_at = now + self._context.timings.lease_s / BEATS_PER_LEASE
+            self._renew()
+        return self._renew_at - now
 
     def _apply_disabled(self, agents: Sequence[Agent]) -> None:
         disabled = self._context.limits.table.state.paused_names(Kind.SOURCE)
