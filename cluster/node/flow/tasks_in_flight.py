@@ -23,7 +23,14 @@ from quorate.cluster.node.flow.gathering import GATHERED_MAX, Gathering
 from quorate.cluster.node.flow.inbox import FlowInbox, successes_of
 from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.node.lifecycle.events import CancelsChanged, PermitsGranted, Revoked, RunAdopted, Stopping
+from quorate.cluster.node.lifecycle.events import (
+    CancelsChanged,
+    PermitsGranted,
+    Revoked,
+    RunAdopted,
+    Stopping,
+    WorkerHeard,
+)
 from quorate.cluster.node.lifecycle.instructions import ReturnPermits
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
 from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR, Record, State
@@ -138,6 +145,9 @@ class TasksInFlight:
 
     def adopt(self, run: RunAdopted, now: float) -> None:
         self._driver.handle(run, now)
+
+    def worker_heard(self, at_s: float, now: float) -> None:
+        self._driver.handle(WorkerHeard(at_s=at_s), now)
 
     def apply_cancellations(self, now: float) -> None:
         """Apply changes in the set of cancelled tasks.

@@ -185,6 +185,13 @@ class Cleared:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerHeard:
+    """The tasks run on a worker, which was alive at `at_s`. A probation now ends only with a later such event."""
+
+    at_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Tick:
     """The time that `TaskLife.next_due` returned has been reached."""
 
@@ -192,6 +199,7 @@ class Tick:
 Event = (
     RecordsArrived
     | RunAdopted
+    | WorkerHeard
     | ClaimAnswered
     | MarkAnswered
     | FailAnswered

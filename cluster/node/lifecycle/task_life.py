@@ -22,6 +22,7 @@ chooses those before and after a run.
 
 from __future__ import annotations
 
+import math
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from itertools import repeat
@@ -47,6 +48,7 @@ from quorate.cluster.node.lifecycle.events import (
     SessionOpened,
     Stopping,
     Tick,
+    WorkerHeard,
     WriteAcked,
 )
 from quorate.cluster.node.lifecycle.instructions import Instruction, InstructionBuffer, size_of
@@ -90,6 +92,8 @@ class TaskLife:
         self.overtaken = 0
         self.stray_count = 0
         self.strays: deque[Stray] = deque(maxlen=STRAYS_KEPT)
+        self._heard_s = math.inf  # a node knows that it is alive
+        self._unproven: dict[int, tuple[int, float]] = {}  # by key, the attempt and the end of its probation
         rules = self._rules
         self._transitions: Mapping[type, Mapping[State, Callable[[LiveTask, Any], None]]] = {
             ClaimAnswered: {State.CLAIMING: self._claim_answered, State.CLAIMING_RUN: self._run_claimed},
@@ -188,6 +192,9 @@ class TaskLife:
                 self._steps.adopt(event)
             case Tick():
                 self._tick()
+            case WorkerHeard():
+                self._heard_s = event.at_s
+                self._clear_survivors()
             case Cleared():
                 if self.claim_of(event.key)[0] == event.attempt and self.state(event.key) is State.RUNNING:
                     self._store.probation.remove(event.key)
@@ -373,7 +380,16 @@ class TaskLife:
         self._apply(Tick, [key for key in due if self.state(key) in self._transitions[Tick]], repeat(None))
 
     def _probation_is_over(self, task: LiveTask, _: None) -> None:
-        self._steps.clear(task)
+        self._unproven[task.key] = task.attempt, task.due
+        self._clear_survivors()
+
+    def _clear_survivors(self) -> None:
+        """Clear the suspects whose worker has outlived their probation. The host does not die with that worker."""
+        for key, (attempt, due) in list(self._unproven.items()):
+            if due <= self._heard_s:
+                del self._unproven[key]
+                if self.claim_of(key)[0] == attempt and self.state(key) is State.RUNNING:
+                    self._steps.clear(self._store.tasks[key])
 
     def _check_is_due(self, task: LiveTask, _: None) -> None:
         if task.session == self._store.session:

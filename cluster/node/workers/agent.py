@@ -135,6 +135,7 @@ class Agent:
         parts = host.scanner, host.producer, self.inbox, self.history
         self.flow = WorkerFlow(context, *parts, proxy=self.executor, router=host.router, adopted=attachment.runs)
         self.flow.lose_ledger(host.lost_below)
+        self.flow.heard_s = time.monotonic()
         self.has_seen = self.flow.has_seen
         self._limits = ExecutorLimits()
         self._shares = SharedTotals(self._limits, self._ledger, self.executor, self.flow, failed=self._failed)
@@ -204,7 +205,8 @@ class Agent:
             case protocol.Report():
                 self.executor.reported(message)
             case protocol.Beat(number=number, status=status):
-                self._beats.append((number, time.monotonic()))
+                self.flow.heard_s = time.monotonic()
+                self._beats.append((number, self.flow.heard_s))
                 self.load.update(status)
             case protocol.Reply():
                 self.executor.answered(message)

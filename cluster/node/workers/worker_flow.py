@@ -19,7 +19,11 @@ from quorate.cluster.values.formats.envelope import encode_key
 
 
 class WorkerFlow(FlowThread):
-    """`proxy` is the context's executor, and `adopted` are the runs with which the worker has attached."""
+    """`proxy` is the context's executor, and `adopted` are the runs with which the worker has attached.
+
+    Attributes:
+        heard_s: When the worker last showed that it is alive. The agent updates it.
+    """
 
     tick_s = 0.25  # the worker reports every change of its room, so nothing has to be polled
 
@@ -40,6 +44,7 @@ class WorkerFlow(FlowThread):
         self._proxy = proxy
         self._router = router
         self._adopted = adopted
+        self.heard_s, self._applied_heard_s = 0.0, -1.0
         self.has_seen = self._tasks.has_seen
         proxy.life = self._tasks.life
         proxy.adopt(run.ticket for run in adopted)
@@ -52,6 +57,9 @@ class WorkerFlow(FlowThread):
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
         if self._adopted:
             self._adopt(now, wall_ms)
+        if (heard_s := self.heard_s) != self._applied_heard_s:
+            self._applied_heard_s = heard_s
+            self._tasks.worker_heard(heard_s, now)
         super()._turn(items, now, wall_ms)
         self._proxy.flush(now)
         if any(type(item) is PeerMessage for item in items):

@@ -27,6 +27,7 @@ from quorate.cluster.node.lifecycle.events import (
     SessionOpened,
     Stopping,
     Tick,
+    WorkerHeard,
     WriteAcked,
 )
 from quorate.cluster.node.lifecycle.instructions import (
@@ -430,6 +431,15 @@ def test_a_suspect_that_survives_its_probation_makes_room_once_the_ledger_has_re
     assert flow.handle(Cleared(key=1, attempt=3)) == []
     assert flow.handle(Cleared(key=1, attempt=4)) == [Claim(pairs=[(2, 3)])]
     assert flow.core.state(1) is State.RUNNING
+
+
+def test_a_suspect_on_a_worker_is_cleared_only_if_the_worker_has_outlived_its_probation() -> None:
+    flow = Flow(suspect(1))
+    flow.handle(WorkerHeard(at_s=flow.now), claimed(ClaimKind.GO, 4))
+    assert flow.tick() == []
+    assert flow.handle(WorkerHeard(at_s=flow.now - 0.1)) == []
+    assert flow.handle(WorkerHeard(at_s=flow.now)) == [Clear(key=1, attempt=4)]
+    assert flow.handle(WorkerHeard(at_s=flow.now + 1)) == []
 
 
 def test_suspects_with_a_short_probation_go_first() -> None:
