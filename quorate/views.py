@@ -50,6 +50,8 @@ from quorate.cluster.values.views import (
     UnfinishedView,
     WaitingView,
     WhyView,
+    WorkerState,
+    WorkerView,
 )
 
 __all__ = [
@@ -104,4 +106,6 @@ __all__ = [
     "UnfinishedView",
     "WaitingView",
     "WhyView",
+    "WorkerState",
+    "WorkerView",
 ]

@@ -62,6 +62,7 @@ from quorate.cluster.values.views import (
     SettledPage,
     TaskFilter,
     UnfinishedPage,
+    WorkerView,
 )
 from quorate.executor import Call, Context, decode_value
 
@@ -249,6 +250,10 @@ class AsyncClient(ClientState):
     async def session_ended(self, node: str, session: int, timeout_s: float | None = None) -> None:
         """Close a dead member's session. See `Client.session_ended`."""
         await self._run(self._conversation.ask("SessionEnded", self._or_default(timeout_s), node=node, session=session))
+
+    async def workers(self) -> list[WorkerView]:
+        """Return the workers of the whole cluster. See `Client.workers`."""
+        return await self._run(self._conversation.ask("Workers", self._timeout_s))
 
     async def lanes(self, *, with_reasons: bool = False) -> list[LanesView]:
         """Return each node's lanes and runners, and the cluster's backlog. See `Client.lanes`."""

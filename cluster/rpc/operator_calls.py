@@ -46,6 +46,7 @@ from quorate.cluster.values.views import (
     SettledPage,
     TaskFilter,
     UnfinishedPage,
+    WorkerView,
 )
 from quorate.cluster.values.views.ledger_files import LedgerChunk, LedgerFiles
 
@@ -147,6 +148,7 @@ _TABLE = (
     OperatorCall("Lanes", "lanes", LanesView, role=Role.READ),
     OperatorCall("Runs", "runs", RunsView, role=Role.READ),
     OperatorCall("Labels", "labels", LabelView, "labels", is_list=True, role=Role.READ),
+    OperatorCall("Workers", "workers", WorkerView, "workers", is_list=True, role=Role.READ),
     OperatorCall("Handlers", "handlers", HandlersView, role=Role.READ),
     OperatorCall("ReloadHandlers", "reload_handlers", HandlersView),
     OperatorCall("Limits", "limits", LimitsView, role=Role.READ),

@@ -335,7 +335,7 @@ class PeerView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., connected: _Optional[bool] = ..., round_trip_ms: _Optional[float] = ...) -> None: ...
 
 class ViewResponse(_message.Message):
-    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems", "start_errors", "disconnected_handlers")
+    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems", "start_errors", "disconnected_handlers", "workers")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -370,6 +370,7 @@ class ViewResponse(_message.Message):
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     START_ERRORS_FIELD_NUMBER: _ClassVar[int]
     DISCONNECTED_HANDLERS_FIELD_NUMBER: _ClassVar[int]
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
     name: str
     peer: str
     api: str
@@ -397,7 +398,8 @@ class ViewResponse(_message.Message):
     problems: _containers.RepeatedCompositeFieldContainer[ProblemView]
     start_errors: _containers.RepeatedScalarFieldContainer[str]
     disconnected_handlers: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ...) -> None: ...
+    workers: _containers.RepeatedCompositeFieldContainer[WorkerView]
+    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ...) -> None: ...
 
 class ProblemView(_message.Message):
     __slots__ = ("about", "action", "reason", "sentence", "is_wrong")
@@ -412,6 +414,57 @@ class ProblemView(_message.Message):
     sentence: str
     is_wrong: bool
     def __init__(self, about: _Optional[str] = ..., action: _Optional[str] = ..., reason: _Optional[str] = ..., sentence: _Optional[str] = ..., is_wrong: _Optional[bool] = ...) -> None: ...
+
+class WorkersRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class WorkerView(_message.Message):
+    __slots__ = ("name", "session", "state", "ready", "why_not_ready", "node", "version", "source", "handler_count", "slots", "running", "done", "failed", "since_ms", "adjustments")
+    class AdjustmentsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    READY_FIELD_NUMBER: _ClassVar[int]
+    WHY_NOT_READY_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_COUNT_FIELD_NUMBER: _ClassVar[int]
+    SLOTS_FIELD_NUMBER: _ClassVar[int]
+    RUNNING_FIELD_NUMBER: _ClassVar[int]
+    DONE_FIELD_NUMBER: _ClassVar[int]
+    FAILED_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    ADJUSTMENTS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    session: int
+    state: str
+    ready: bool
+    why_not_ready: str
+    node: str
+    version: str
+    source: str
+    handler_count: int
+    slots: int
+    running: int
+    done: int
+    failed: int
+    since_ms: int
+    adjustments: _containers.ScalarMap[str, str]
+    def __init__(self, name: _Optional[str] = ..., session: _Optional[int] = ..., state: _Optional[str] = ..., ready: _Optional[bool] = ..., why_not_ready: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., source: _Optional[str] = ..., handler_count: _Optional[int] = ..., slots: _Optional[int] = ..., running: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., since_ms: _Optional[int] = ..., adjustments: _Optional[_Mapping[str, str]] = ...) -> None: ...
+
+class WorkersResponse(_message.Message):
+    __slots__ = ("workers",)
+    WORKERS_FIELD_NUMBER: _ClassVar[int]
+    workers: _containers.RepeatedCompositeFieldContainer[WorkerView]
+    def __init__(self, workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ...) -> None: ...
 
 class MembersRequest(_message.Message):
     __slots__ = ()

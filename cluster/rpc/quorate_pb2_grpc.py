@@ -105,6 +105,11 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.LabelsRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LabelsResponse.FromString,
                 _registered_method=True)
+        self.Workers = channel.unary_unary(
+                '/quorate.v1.Quorate/Workers',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.WorkersRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.WorkersResponse.FromString,
+                _registered_method=True)
         self.Limits = channel.unary_unary(
                 '/quorate.v1.Quorate/Limits',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.LimitsRequest.SerializeToString,
@@ -368,6 +373,12 @@ class QuorateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Labels(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Workers(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -654,6 +665,11 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.Labels,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.LabelsRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.LabelsResponse.SerializeToString,
+            ),
+            'Workers': grpc.unary_unary_rpc_method_handler(
+                    servicer.Workers,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.WorkersRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.WorkersResponse.SerializeToString,
             ),
             'Limits': grpc.unary_unary_rpc_method_handler(
                     servicer.Limits,
@@ -1297,6 +1313,33 @@ class Quorate:
             '/quorate.v1.Quorate/Labels',
             cluster_dot_rpc_dot_quorate__pb2.LabelsRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.LabelsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Workers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/Workers',
+            cluster_dot_rpc_dot_quorate__pb2.WorkersRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.WorkersResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -47,6 +47,9 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
     async def lanes(visitor: Visitor) -> Json:
         return snapshots.lanes(await calls.call_all(visitor, "Lanes", with_reasons=True))
 
+    async def workers(visitor: Visitor) -> Json:
+        return {"workers": [asdict(worker) for worker in await (await calls.client(visitor)).workers()]}
+
     async def queues(visitor: Visitor) -> Json:
         return asdict(await (await calls.client(visitor)).queues())
 
@@ -64,6 +67,7 @@ def live_parts(calls: NodeCalls) -> Mapping[str, Part]:
         "cluster": Part(make=cluster),
         "history": Part(make=history, every_s=10.0),
         "lanes": Part(make=lanes),
+        "workers": Part(make=workers),
         "queues": Part(make=queues),
         "handlers": Part(make=handlers),
     }

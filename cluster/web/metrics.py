@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import accumulate
+from operator import attrgetter
 from typing import Any
 
 from prometheus_client import CollectorRegistry, ProcessCollector
@@ -28,7 +29,15 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.values.log.topics import LANES
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
-from quorate.cluster.values.views import HandlerRunsView, LanesView, NodeView, QueuesView, QueueView, RunsView
+from quorate.cluster.values.views import (
+    HandlerRunsView,
+    LanesView,
+    NodeView,
+    QueuesView,
+    QueueView,
+    RunsView,
+    WorkerView,
+)
 from quorate.executor.internal_api import EDGES_S
 
 QUEUES_MAX = 200  # queue metrics cover only this many handlers, those with the most tasks
@@ -83,7 +92,9 @@ class _NodeCollector(Collector):
 
     def collect(self) -> Iterator[Metric]:
         now_ms = wall_clock_ms()
-        yield from _node_metrics(self._node.view())
+        view = self._node.view()
+        yield from _node_metrics(view)
+        yield from _worker_metrics(view.workers)
         yield from _lane_metrics(self._node.lanes(with_reasons=False), now_ms, self._stale_s)
         yield from _queue_metrics(self._node.queues(), now_ms, self._stale_s)
         yield from _run_metrics(self._node.runs(after_ms=now_ms))  # only the totals, without any past periods
@@ -154,6 +165,27 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
 
 def _connected(node: NodeView) -> int:
     return 1 + sum(peer.connected for peer in node.peers)
+
+
+def _worker_metrics(workers: Sequence[WorkerView]) -> Iterator[Metric]:
+    """Report only the node's own workers, whose number is bounded. Workers with the same name are added up."""
+
+    def by_worker(name: str, text: str, value: Callable[[WorkerView], int], kind: Any = GaugeMetricFamily) -> Metric:
+        sums: Counter[str] = Counter()
+        for worker in workers:
+            sums[worker.name] += value(worker)
+        return _labelled(name, text, "worker", sums.items(), kind)
+
+    yield by_worker("quorate_worker_ready", "1 if this worker takes tasks and can run them.", lambda one: one.ready)
+    yield by_worker("quorate_worker_slots", "Slots of the worker's largest lane.", lambda one: one.slots)
+    yield by_worker("quorate_worker_running_tasks", "Tasks running on the worker.", lambda one: one.running)
+    since = "on the worker since it connected to this node."
+    yield by_worker(
+        "quorate_worker_tasks_done", f"Runs that succeeded {since}", attrgetter("done"), CounterMetricFamily
+    )
+    yield by_worker(
+        "quorate_worker_tasks_failed", f"Runs that failed {since}", attrgetter("failed"), CounterMetricFamily
+    )
 
 
 def _lane_metrics(view: LanesView, now_ms: int, stale_s: float) -> Iterator[Metric]:

@@ -24,10 +24,10 @@ DEPENDENT_QUEUES_MAX = 20  # each costs a read from Kafka
 
 @with_client
 def doctor(client: Client, json_output: JsonOption = False) -> None:
-    """Diagnose problems with nodes, queues, settings, Kafka, clocks, disks, certificates and system limits.
+    """Diagnose problems with nodes, workers, queues, settings, Kafka, clocks, disks, certificates and limits.
 
-    Only the nodes at the given addresses are checked, so list them all. For a node that does not start, run
-    `quorate node --check` with its settings. Exits with status 1 if there is an error.
+    Only the nodes at the given addresses and their workers are checked, so list all nodes. For a node that does not
+    start, run `quorate node --check` with its settings. Exits with status 1 if there is an error.
 
     In Python, `Client.machines` returns the reports on the hosts, without a diagnosis.
     """

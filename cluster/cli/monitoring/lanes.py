@@ -31,7 +31,7 @@ def lanes(
     ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Show the running and queued tasks in each lane, and each node's workers."""
+    """Show the running and queued tasks in each lane, and each node's worker processes."""
     views = answered(client.lanes(with_reasons=why))
     if json_output:
         print_json([asdict(view) for view in views])

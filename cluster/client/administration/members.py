@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from quorate.cluster.client.administration.blocking_calls import BlockingCalls
 from quorate.cluster.client.caller import caller
-from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView
+from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView, WorkerView
 
 
 class MemberMethods(BlockingCalls):
@@ -21,6 +21,14 @@ class MemberMethods(BlockingCalls):
             One `NodeView` per node. Nodes that do not respond are omitted.
         """
         return self._run(self._conversation.ask_each("View"))
+
+    def workers(self) -> list[WorkerView]:
+        """Return the workers of the whole cluster, whichever nodes they are connected to.
+
+        Returns:
+            One `WorkerView` per worker with an open session, sorted by name. The figures are a few seconds old at most.
+        """
+        return self._run(self._conversation.ask("Workers", self._timeout_s))
 
     def machines(self) -> list[MachineView]:
         """Return each node's report on its host: disk, memory, limits, clock and Kafka access.

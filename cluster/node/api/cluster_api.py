@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 
 from quorate.cluster.node.api.components import ApiComponents
-from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView
+from quorate.cluster.values.views import LabelView, LanesView, MachineView, MemberView, NodeView, RunsView, WorkerView
 from quorate.cluster.values.views.ledger_files import LedgerChunk, LedgerFiles
 
 
@@ -20,6 +20,10 @@ class ClusterApi:
     def view(self) -> NodeView:
         """Return this node's status, including its readiness, leader, peers and counters."""
         return self._components.views.node()
+
+    def workers(self) -> list[WorkerView]:
+        """Return the workers of the whole cluster, sorted by name."""
+        return self._components.views.workers.of_cluster()
 
     def machine(self, *, timeout_s: float) -> MachineView:
         """Inspect this node's disk, clock, resource limits and access to Kafka, as `quorate doctor` does.

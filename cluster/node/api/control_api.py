@@ -18,11 +18,15 @@ class ControlApi(QueueApi):
     """A base class of `Node`. The methods are thread-safe, and need a started node."""
 
     def handlers(self) -> HandlersView:
-        """Return this node's handler sources, and the cluster's missing and renamed handlers."""
-        return self._components.missing.add_to_view(self._components.handlers.view())
+        """Return the handler sources of this node and of all workers, and the missing and renamed handlers."""
+        return self._with_cluster_handlers(self._components.handlers.view())
+
+    def _with_cluster_handlers(self, own: HandlersView) -> HandlersView:
+        sources = (*own.sources, *self._components.views.workers.sources())
+        return self._components.missing.add_to_view(replace(own, sources=sources))
 
     def reload_handlers(self, name: str) -> HandlersView:
-        """Reload handler code in new processes on this node. Remote workers are not reloaded.
+        """Reload handler code in new processes on this node. Workers are not reloaded.
 
         Args:
             name: The name of a handler source, or an empty string for all sources.
@@ -33,7 +37,7 @@ class ControlApi(QueueApi):
         Raises:
             Refused: No reloadable source matches the name.
         """
-        return self._components.missing.add_to_view(self._components.handlers.reload(name))
+        return self._with_cluster_handlers(self._components.handlers.reload(name))
 
     def rename_handler(self, old: str, new: str, *, who: str, timeout_s: float) -> HandlersView:
         """Send queued and future tasks of a handler that no node has to another handler. Safe to repeat.

@@ -20,6 +20,7 @@ from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.log.reasons import Waiting, reason_from_row, reason_to_row
 from quorate.cluster.values.log.topics import DEFAULT_LANE
 from quorate.cluster.values.task import ProgressView
+from quorate.cluster.values.views import WorkerState
 from quorate.executor import HandlerError, Limit
 
 KEYS_MAX = 500  # 10 kB per second to each peer
@@ -43,6 +44,8 @@ class WorkerNews(NamedTuple):
         manifest: The digest of its manifest, in hexadecimal.
         since_ms: When it attached. `done` and `failed` count its runs since then.
         slots: How many tasks it can currently run concurrently in its largest lane.
+        state: A `WorkerState` value.
+        adjustments: Handlers whose concurrency it has lowered, each with the reason.
     """
 
     name: str
@@ -55,6 +58,8 @@ class WorkerNews(NamedTuple):
     running: int
     done: int
     failed: int
+    state: str = WorkerState.READY.value
+    adjustments: Sequence[tuple[str, str]] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -147,17 +152,31 @@ def encode_news(news: NodeNews) -> bytes:
 
 
 def _bounded_workers(workers: Sequence[WorkerNews]) -> list[WorkerNews]:
-    """Return the workers that fit into `WORKERS_BYTES_MAX`. Their reasons are shortened before any is left out."""
+    """Return the workers that fit into `WORKERS_BYTES_MAX`. Their texts are shortened before any is left out."""
     characters = WORKERS_BYTES_MAX // 4 // max(1, sum(bool(each.why_not_ready) for each in workers))
     rows = [each._replace(why_not_ready=each.why_not_ready[:characters]) for each in workers]
+    if len(json.dumps(rows)) > WORKERS_BYTES_MAX:
+        rows = [each._replace(adjustments=()) for each in rows]
     sizes = accumulate(len(json.dumps(row)) for row in rows)
     return [row for row, size in zip(rows, sizes, strict=True) if size <= WORKERS_BYTES_MAX]
 
 
 def _decode_worker(row: Sequence[Any]) -> WorkerNews:
-    name, session, manifest, version, since_ms, why_not_ready, *counts = row
-    texts = str(manifest), str(version)
-    return WorkerNews(str(name), int(session), *texts, int(since_ms), str(why_not_ready), *map(int, counts[:4]))
+    name, session, manifest, version, since_ms, why_not_ready, slots, running, done, failed, state, adjusted, *_ = row
+    return WorkerNews(
+        name=str(name),
+        session=int(session),
+        manifest=bytes.fromhex(manifest).hex(),
+        version=str(version),
+        since_ms=int(since_ms),
+        why_not_ready=str(why_not_ready),
+        slots=int(slots),
+        running=int(running),
+        done=int(done),
+        failed=int(failed),
+        state=str(state),
+        adjustments=tuple((str(handler), str(why)) for handler, why in adjusted),
+    )
 
 
 def _bounded_texts(parameters: Mapping[str, str]) -> dict[str, str]:

@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from quorate.cluster.node.monitoring.health import ledger_loss, problems_of
 from quorate.cluster.node.queues.queue_counts import OTHERS
 from quorate.cluster.values.log.reasons import FAULTS, Cause
-from quorate.cluster.values.views import DelayedView, MachineView, NodeView, QueueView, UnfinishedView
+from quorate.cluster.values.views import DelayedView, MachineView, NodeView, QueueView, UnfinishedView, WorkerState
 
 MEBIBYTE = 1 << 20
 DISK_FREE_MIN = 1 << 30  # the journal allocates 64 MiB at a time, and a snapshot is as large as the ledger
@@ -33,7 +33,7 @@ RESULT_TTL_SHARE = 0.75  # a dependent that has waited this long may soon lose t
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """One problem. `about` is a node, a handler, "cluster", "Kafka" or "disk"."""
+    """One problem. `about` is a node, a worker, a handler, "cluster", "Kafka" or "disk"."""
 
     is_wrong: bool
     about: str
@@ -46,6 +46,7 @@ def diagnose(
     """Return the findings, errors first. The clock readings in `machines` must refer to the same moment."""
     found = [Finding(is_wrong=one.is_wrong, about=one.about, sentence=one.sentence) for one in problems_of(nodes)]
     found += [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines), *_queues(queues, now)]
+    found += _workers(nodes)
     if lines := ledger_loss(nodes):
         found.append(_warning("cluster", f"{lines[0]} see `quorate status`"))
     for machine in machines:
@@ -101,6 +102,15 @@ def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:
                 yield _error(node.name, f"{sentence}: check the network, firewalls and certificates")
     if nodes and not any(node.is_leader for node in nodes):
         yield _error("cluster", "there is no leader: start enough voters to form a quorum")
+
+
+def _workers(nodes: Sequence[NodeView]) -> Iterator[Finding]:
+    """Find the workers that cannot run their tasks, or have lowered a concurrency. Stopping one is not a problem."""
+    for worker in (worker for node in nodes for worker in node.workers):
+        if worker.state == WorkerState.NOT_READY:
+            yield _error(f"worker {worker.name}", f"the worker is not ready: {worker.why_not_ready}")
+        for handler, why in sorted(worker.adjustments.items()):
+            yield _warning(f"handler {handler}", f"on {worker.name}, {why}")
 
 
 def _queues(queues: Sequence[QueueView], now: datetime) -> Iterator[Finding]:

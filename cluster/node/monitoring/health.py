@@ -1,19 +1,19 @@
 """Summarizes the cluster's health from the reports of its nodes, for `quorate status`.
 
 The cluster is healthy if every member responds and is ready, there is a leader, no task is in doubt, and neither
-Kafka nor a disk holds up tasks. Dead-lettered tasks, tasks that may have taken effect twice, and handlers that are
-missing or whose workers cannot start are reported but do not count against it.
+Kafka nor a disk holds up tasks. Dead-lettered tasks, tasks that may have taken effect twice, handlers that are
+missing or cannot start, and workers that are not ready are reported but do not count against it.
 
 A node's `peer` is its Raft address.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
-from quorate.cluster.values.views import NodeView, ProblemView
+from quorate.cluster.values.views import NodeView, ProblemView, WorkerState, WorkerView
 
 # The counters to report, each with the text that follows its value. Every node counts for the whole cluster, so the
 # highest value is used.
@@ -44,7 +44,7 @@ def health(views: Sequence[NodeView]) -> Health:
     leader = next((view.name for view in views if view.is_leader), "")
     counts = {name: max((view.counters.get(name, 0) for view in views), default=0) for name in COUNTED}
     leader_text = f"the leader is {leader}" if leader else "there is no leader"
-    problems = problems_of(views)
+    problems, workers = problems_of(views), [worker for view in views for worker in view.workers]
     is_held_up = counts["in_doubt"] or any(one.is_wrong for one in problems)
     return Health(
         is_well=0 < len(members) == ready and bool(leader) and not is_held_up,
@@ -56,6 +56,8 @@ def health(views: Sequence[NodeView]) -> Health:
             f"{ready} of {len(members)} nodes are ready; {leader_text}",
             *(f"{one.about}: {one.sentence}" for one in problems),
             *(f"{view.name}: {error}" for view in views for error in view.start_errors),
+            *([f"{sum(one.ready for one in workers)} of {len(workers)} workers are ready"] if workers else []),
+            *unready_workers(workers),
             *(
                 f"{view.name} is drained and accepts no tasks; resume it with `quorate member drain {view.peer} --undo`"
                 for view in views
@@ -65,6 +67,12 @@ def health(views: Sequence[NodeView]) -> Health:
             *(f"{counts[name]} {message}" for name, message in COUNTED.items() if counts[name]),
         ),
     )
+
+
+def unready_workers(workers: Iterable[WorkerView]) -> list[str]:
+    """Return a line for each worker that should take tasks but cannot run all of them."""
+    unready = (one for one in workers if one.state == WorkerState.NOT_READY)
+    return [f"worker {one.name} is not ready: {one.why_not_ready}" for one in unready]
 
 
 def problems_of(views: Sequence[NodeView]) -> list[ProblemView]:

@@ -20,6 +20,7 @@ from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.limits.limits_view import limits_view
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.cluster.node.monitoring.machine import inspect_machine
+from quorate.cluster.node.monitoring.worker_views import WorkerViews
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.permits.named_view import named_limits
 from quorate.cluster.node.submitting.submits import Submits
@@ -87,6 +88,7 @@ class NodeViews:
         problems: Callable[[], Sequence[ProblemView]],
         loss: Callable[[], LedgerLoss | None],
     ) -> None:
+        self.workers = WorkerViews(context, sites.workers)
         self._context = context
         self._sites = sites
         self._flow = sites.own.flow
@@ -110,6 +112,8 @@ class NodeViews:
             has_leader = ledger_stats.leader is not None
             why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
         sources = self._context.executor.sources()
+        disconnected = [name for each in sources if each.is_disconnected for name in each.handlers]
+        on_workers = self._sites.handlers_of_workers() if disconnected else ()
         peers = []
         for peer in ledger_stats.peers:
             status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
@@ -150,7 +154,8 @@ class NodeViews:
             ledger_lost_ms=self._recent_loss_ms(),
             problems=(*_ledger_problems(self._context.ledger), *self._problems()),
             start_errors=tuple(f"{each.source.name}: {error}" for each in sources for error in each.start_errors),
-            disconnected_handlers=tuple(name for each in sources if each.is_disconnected for name in each.handlers),
+            disconnected_handlers=tuple(name for name in disconnected if name not in on_workers),
+            workers=tuple(self.workers.hosted()),
         )
 
     def _recent_loss_ms(self) -> int:

@@ -47,8 +47,11 @@ class Sites:
         return [site.name for site in self._all()]
 
     def handlers(self) -> Collection[str]:
+        return {*self._executor.handlers, *self.handlers_of_workers()}
+
+    def handlers_of_workers(self) -> Collection[str]:
         manifests = {agent.manifest.digest: agent.handlers for agent in self.workers.agents if agent.is_connected}
-        return set(self._executor.handlers).union(*manifests.values())
+        return set[str]().union(*manifests.values())
 
     def of(self, key: int, handler: str = "") -> Site:
         """Return the site that has a task in flight, or else one that has its handler, or else the node's own."""

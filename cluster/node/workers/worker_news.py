@@ -11,6 +11,9 @@ from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import NodeNews, WorkerNews
 from quorate.cluster.node.workers.agent import Agent
 from quorate.cluster.values.log.reasons import Reach, Reason, Waiting, deciding
+from quorate.cluster.values.views import WorkerState
+
+ADJUSTMENTS_MAX = 10  # of one worker
 
 
 def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
@@ -38,24 +41,37 @@ def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
         runs={name: RunTotals(finished[name], round(ages_s[name], 3)) for name in {**running, **finished, **ages_s}},
         running=+running,
         index=replace(news.index, reasons=_reasons(news.index.reasons, taking)),
-        workers=[_row(agent) for agent in agents],
+        workers=[news_of(agent) for agent in agents],
     )
 
 
-def _row(agent: Agent) -> WorkerNews:
-    status = agent.load.status
+def news_of(agent: Agent) -> WorkerNews:
+    """Describe a connected worker."""
+    status, (state, why_not_ready) = agent.load.status, _state(agent)
     return WorkerNews(
         name=agent.name,
         session=agent.registration.session,
         manifest=agent.manifest.digest.hex(),
         version=agent.version,
         since_ms=agent.since_ms,
-        why_not_ready=status.why_not_ready or ("its handlers are disabled" if agent.flow.is_drained else ""),
+        why_not_ready=why_not_ready,
         slots=max((lane.slots for lane in status.lanes.values()), default=0),
         running=sum(count for count, _ in status.running.values()),
         done=agent.load.done,
         failed=agent.load.failed,
+        state=state.value,
+        adjustments=tuple(sorted(status.adjustments.items())[:ADJUSTMENTS_MAX]),
     )
+
+
+def _state(agent: Agent) -> tuple[WorkerState, str]:
+    """Return a connected worker's state, and why it is not ready."""
+    if agent.flow.is_drained:
+        return WorkerState.DISABLED, "its handlers are disabled"
+    if not agent.is_taking:
+        return WorkerState.STOPPING, "it is stopping"
+    why = agent.load.status.why_not_ready
+    return WorkerState.NOT_READY if why else WorkerState.READY, why
 
 
 def _lanes(news: NodeNews, agents: Sequence[Agent]) -> dict[str, LaneLoad]:

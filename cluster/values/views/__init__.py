@@ -46,6 +46,7 @@ from quorate.cluster.values.views.nodes import (
     ProblemView,
 )
 from quorate.cluster.values.views.queues import QueuesView, QueueView, RunNowView, UnfinishedPage, UnfinishedView
+from quorate.cluster.values.views.workers import WorkerState, WorkerView
 
 __all__ = [
     "AttemptView",
@@ -99,4 +100,6 @@ __all__ = [
     "UnfinishedView",
     "WaitingView",
     "WhyView",
+    "WorkerState",
+    "WorkerView",
 ]

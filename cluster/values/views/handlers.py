@@ -93,7 +93,7 @@ class HandlersView:
 
     Attributes:
         node: The node's name.
-        sources: This node's handler sources.
+        sources: This node's handler sources, and those of the cluster's workers.
         waiting: The tasks in the whole cluster that are waiting for missing handlers. The counts are about a second
             old.
         is_all_waiting: Whether `waiting` is complete. It is `False` until every partition has been counted.

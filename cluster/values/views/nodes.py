@@ -5,6 +5,8 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
+from quorate.cluster.values.views.workers import WorkerView
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LaneView:
@@ -109,7 +111,7 @@ class NodeView:
         high_water: The lowest key that has not been issued.
         state_hash: A hash of its ledger state, for comparing replicas.
         kafka: The addresses of its Kafka brokers.
-        worker_pids: The process IDs of its workers.
+        worker_pids: The process IDs of its own worker processes.
         handlers: The names of its handlers.
         lanes: The load of each lane.
         peers: The members, as this node sees them.
@@ -123,6 +125,7 @@ class NodeView:
         problems: Its lasting problems with Kafka or its disk. Empty if it runs a version before 0.4.
         start_errors: For each type of worker that it cannot start, the handler source and the error.
         disconnected_handlers: Those of its handlers whose remote workers have all left. Empty before version 0.6.
+        workers: The workers that are connected to it. Their handlers and tasks are included in the node's own.
     """
 
     name: str
@@ -152,6 +155,7 @@ class NodeView:
     problems: tuple[ProblemView, ...] = ()
     start_errors: tuple[str, ...] = ()
     disconnected_handlers: tuple[str, ...] = ()
+    workers: tuple[WorkerView, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

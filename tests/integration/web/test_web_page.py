@@ -29,7 +29,7 @@ CONTRAST = {"runOnly": ["color-contrast"]}
 SIGHTS = {
     "": "Round-trip times",
     "queues": "Waiting tasks",
-    "lanes": "Workers",
+    "lanes": "Worker processes",
     "handlers": "import_orders",
     "handlers?name=resize": "Run time distribution",
     "tasks": "Recent runs",

@@ -1,8 +1,8 @@
-// The cluster's members, the connections between them, and charts of the last hour.
+// The cluster's members and workers, the connections between the members, and charts of the last hour.
 
 import { html, nothing, table, figures } from "../parts.js";
 import { chart } from "../chart.js";
-import { count, rate, seconds, within, exactly } from "../format.js";
+import { count, rate, seconds, within, exactly, moment } from "../format.js";
 
 const MATRIX_MAX = 12;
 const PERIOD_S = 20; // the resolution of the history
@@ -35,9 +35,33 @@ const matrix = (members) => html`<h2>Round-trip times</h2><p class="dim">From th
       (to) => html`<td>${from === to ? "" : from.trips ? trip(from.trips[to.peer]) : html`<span class="dim">unknown</span>`}</td>`,
     )}</tr>`)}</tbody></table></div>`;
 
+function workerState(worker) {
+  const state = worker.state[0].toUpperCase() + worker.state.slice(1);
+  if (worker.state === "not ready") return html`<span class="bad">${state}: ${worker.why_not_ready}</span>`;
+  return worker.state === "disconnected" ? html`<span class="bad" title=${worker.why_not_ready}>${state}</span>` : state;
+}
+
+const ifConnected = (cell) => (worker) => (worker.node ? cell(worker) : "");
+
+const workerTable = (workers) => table({
+  caption: "Workers", note: "Runs are counted since the worker connected to its node.", rows: workers, key: (one) => one.session,
+  columns: [
+    { name: "Worker", cell: (one) => one.name, kind: "break" },
+    { name: "State", cell: workerState, kind: "whole" },
+    { name: "Node", cell: (one) => one.node },
+    { name: "Handlers", cell: (one) => html`<span title=${one.source}>${count(one.handler_count)}</span>`, kind: "num" },
+    { name: "Running", cell: ifConnected((one) => count(one.running)), kind: "num" },
+    { name: "Slots", cell: ifConnected((one) => count(one.slots)), kind: "num" },
+    { name: "Succeeded", cell: ifConnected((one) => count(one.done)), kind: "num" },
+    { name: "Failed", cell: ifConnected((one) => count(one.failed)), kind: "num" },
+    { name: "Connected", cell: ifConnected((one) => moment(one.since_ms)), kind: "tight" },
+    { name: "Version", cell: (one) => one.version, kind: "num" },
+  ],
+});
+
 export default {
   title: "Cluster",
-  live: ["cluster", "history"],
+  live: ["cluster", "history", "workers"],
   view({ live, redraw }) {
     const snapshot = live.cluster, past = live.history;
     if (!snapshot) return html`<p class="none">Loading…</p>`;
@@ -73,12 +97,13 @@ export default {
           { name: "Role", cell: (one) => (one.why ? "" : one.is_leader ? html`<b>Leader</b>` : "Follower") },
           { name: "Address", cell: (one) => one.peer, kind: "tight" },
           { name: "Running", cell: (one) => count(one.running), kind: "num" },
-          { name: "Workers", cell: (one) => count(one.workers), kind: "num" },
+          { name: "Processes", cell: (one) => count(one.workers), kind: "num" },
           members.length > MATRIX_MAX && { name: "Max round-trip time", cell: slowest, kind: "num" },
           { name: "Certificate expires in", cell: (one) => (one.why ? "" : certificate(one)), kind: "num" },
           { name: "Version", cell: (one) => one.version, kind: "num" },
         ],
       })}
+      ${live.workers?.workers?.length ? workerTable(live.workers.workers) : nothing}
       ${members.length > 1 && members.length <= MATRIX_MAX ? matrix(members) : nothing}`;
   },
 };

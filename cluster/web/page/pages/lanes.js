@@ -76,7 +76,7 @@ export default {
         ],
       })}</details>
       ${table({
-        caption: "Workers", note: "Some workers are reserved for short tasks.",
+        caption: "Worker processes", note: "Some workers are reserved for short tasks.",
         rows: snapshot.workers, key: (one) => `${one.node} ${one.form} ${one.is_long} ${one.state}`, none: "No workers.",
         columns: [
           { name: "Node", cell: (one) => one.node },

@@ -42,11 +42,13 @@ from quorate.cluster.values.views import (
     SettledView,
     TaskFilter,
     UnfinishedPage,
+    WorkerView,
 )
 
 MIRRORED = {
     NodeView: pb.ViewResponse,
     MemberView: pb.MemberView,
+    WorkerView: pb.WorkerView,
     MachineView: pb.MachineResponse,
     LanesView: pb.LanesResponse,
     RunsView: pb.RunsResponse,

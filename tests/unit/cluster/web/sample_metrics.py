@@ -22,6 +22,7 @@ from quorate.cluster.values.views import (
     QueueView,
     RunnerView,
     RunsView,
+    WorkerView,
 )
 from quorate.cluster.web.metrics import NodeMetrics
 from quorate.executor.values.histogram import Histogram
@@ -57,6 +58,7 @@ NODE = NodeView(
     },
     certificate_ends="2027-01-01T00:00:00+00:00",
     problems=(ProblemView(about="Kafka", action="write", reason="MSG_SIZE_TOO_LARGE", sentence="", is_wrong=True),),
+    workers=tuple(WorkerView(name="w1", session=session, state="ready", ready=True, done=3) for session in (5, 6)),
 )
 
 
