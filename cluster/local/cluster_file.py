@@ -31,6 +31,8 @@ FIELD_DEFAULTS = {
     "voters": 0,
     "celery_app": "",
     "celery_queues": [],
+    "worker_count": 0,
+    "worker_programs": [],
 }
 
 
@@ -55,15 +57,26 @@ def read_state(directory: Path) -> dict[str, Any]:
 def description_of(state: dict[str, Any]) -> dict[str, Any]:
     """Return the object that `quorate up --json` prints."""
     public_fields = ("name", "pid", "peer", "api", "web", "data_dir")
+    workers = [{field: one[field] for field in ("name", "pid", "log")} for one in state["worker_programs"]]
     return {
         "kafka": state["kafka"],
         "broker_pid": state["broker_pid"],
         "nodes": [{field: node[field] for field in public_fields} for node in state["nodes"]],
+        **({"workers": workers} if workers else {}),
     }
 
 
+def programs_of(state: dict[str, Any]) -> list[NodeState]:
+    """Return the nodes and the workers. Each has a `name`, a `pid` and a `create_time`."""
+    return [*state["nodes"], *state["worker_programs"]]
+
+
+def log_of(program: NodeState) -> Path:
+    return Path(program["log"]) if "log" in program else Path(program["data_dir"]) / "node.log"
+
+
 def modules_of(state: dict[str, Any]) -> list[str]:
-    """Return the names of the modules that the nodes load."""
+    """Return the names of the modules that the nodes or the workers load."""
     return [*state["handlers"], *filter(None, [state["celery_app"].partition(":")[0]])]
 
 
@@ -101,8 +114,8 @@ def process_of(node: NodeState) -> psutil.Process | None:
 
 
 def last_log_line(node: NodeState) -> str:
-    """Return the last line and the path of the node's log, for an error message."""
-    path = Path(node["data_dir"]) / "node.log"
+    """Return the last line and the path of a node's or worker's log, for an error message."""
+    path = log_of(node)
     try:
         with path.open("rb") as log:
             log.seek(max(0, os.path.getsize(path) - LOG_TAIL_BYTES))

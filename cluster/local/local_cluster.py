@@ -1,7 +1,8 @@
 """A cluster of node processes and a broker on this machine, for `quorate up`, the demo and the tests.
 
-One directory holds everything: `cluster.json` with the ports and PIDs, `broker/`, and each node's data and `node.log`.
-Nodes run in their own process sessions, so that they outlive the command that started them.
+One directory holds everything: `cluster.json` with the ports and PIDs, `broker/`, each node's data and `node.log`, and
+each worker's log. Nodes and workers run in their own process sessions, so that they outlive the command that started
+them.
 """
 
 from __future__ import annotations
@@ -27,16 +28,18 @@ from quorate.cluster.local.cluster_file import (
     description_of,
     is_running,
     last_log_line,
+    log_of,
     modules_of,
     node_named,
     process_of,
+    programs_of,
     read_state,
     write_shell_variables,
 )
 from quorate.cluster.local.dev_broker import BrokerError, DevBroker
 from quorate.cluster.local.file_lock import exclusive_lock
 from quorate.cluster.local.free_ports import accepts_connections, free_ports
-from quorate.cluster.local.node_command import HOST, node_command
+from quorate.cluster.local.node_command import HOST, node_command, worker_command
 from quorate.cluster.local.processes import await_exits, children_of, send_signal
 from quorate.cluster.local.source_watch import has_modules
 from quorate.cluster.values.configuration.kafka_properties import ENVIRONMENT
@@ -46,7 +49,8 @@ from quorate.executor import Guarantee
 from quorate.executor.internal_api import needs_linux
 
 HANDLERS = ("quorate.cluster.local.demo_handlers",)
-SHARED_SETTINGS = ("workers", "prefix", "guarantee", "result_ttl_s", "voters")  # named alike in `cluster.json`
+# These are named alike in `cluster.json`.
+SHARED_SETTINGS = ("workers", "prefix", "guarantee", "result_ttl_s", "voters", "worker_count")
 CODE_SETTINGS = ("handlers", "celery_app", "celery_queues")
 READY_S = 60.0
 STOP_S = 15.0  # longer than the 10 s that a node allows for its own graceful shutdown
@@ -86,9 +90,11 @@ class LocalCluster:
             loopback.
         kafka_by_node: A separate Kafka address for each node, in node order, for use with a proxy.
         workers_by_node: A separate number of worker processes for each node, in node order, instead of `workers`.
-        environment: A function that takes a node's name and returns additional environment variables for that node.
+        environment: A function that takes the name of a node or worker, and returns further environment variables.
         take_over_topics: Token that lets the nodes take over the Kafka topics of a stopped cluster, as in the node
             setting of the same name. It applies to this start only and is not saved.
+        worker_count: Number of `quorate worker` programs, which are named `worker1`, `worker2` and so on. Unless it is
+            0, they run the handlers, and the nodes load none.
     """
 
     def __init__(
@@ -112,6 +118,7 @@ class LocalCluster:
         workers_by_node: Sequence[int] = (),
         environment: Callable[[str], Mapping[str, str]] = lambda _: {},
         take_over_topics: str = "",
+        worker_count: int = 0,
     ) -> None:
         self.directory = Path(directory).resolve()
         self._requested: dict[str, Any] = {
@@ -126,6 +133,7 @@ class LocalCluster:
             "guarantee": guarantee,
             "result_ttl_s": result_ttl_s,
             "voters": voters,
+            "worker_count": worker_count,
         }
         self._has_web = web
         self._peer_host = peer_host
@@ -167,7 +175,7 @@ class LocalCluster:
             return description_of(self._load_or_plan())
 
     def up(self, timeout_s: float = READY_S) -> dict[str, Any]:
-        """Start the broker and any nodes that are not running, and wait until every node is ready.
+        """Start the broker and any nodes and workers that are not running, and wait until all are ready.
 
         Args:
             timeout_s: Seconds to wait for the broker, and again for the nodes. The download of Kafka is not counted.
@@ -187,14 +195,10 @@ class LocalCluster:
             state = self._load_or_plan()
             self._start_broker(state, timeout_s)
             deadline = time.monotonic() + timeout_s
-            for node in state["nodes"]:
-                if not is_running(node):
-                    try:
-                        self._start(state, node)
-                    finally:  # `down` needs the PID, even after a Ctrl-C at this point
-                        self._save(state)
+            self._start_missing(state, state["nodes"])
             write_shell_variables(self.directory, state)
             self._await_ready(state, deadline)
+            self._start_workers(state, deadline)
             return description_of(state)
 
     def without_effect(self, chosen: Mapping[str, object]) -> list[str]:
@@ -211,7 +215,8 @@ class LocalCluster:
         state = read_state(self.directory)
         saved = {**state, "nodes": len(state["nodes"])}
         return [
-            f"--{name} {value} has no effect: the cluster in {self.directory} was created with {saved[name]}; use another --dir"
+            f"--{name.replace('_', '-')} {value} has no effect: the cluster in {self.directory} was created with "
+            f"{saved[name]}; use another --dir"
             for name, value in chosen.items()
             if value != saved[name]
         ]
@@ -228,12 +233,12 @@ class LocalCluster:
         return description_of(read_state(self.directory))
 
     def down(self) -> list[str]:
-        """Stop the nodes, and then the broker if the cluster has its own. All data is kept.
+        """Stop the workers, the nodes, and then the broker if the cluster has its own. All data is kept.
 
-        A node that has not shut down after 15 seconds is killed.
+        A node or worker that has not shut down after 15 seconds is killed.
 
         Returns:
-            The names of the nodes that were running, followed by `"kafka"` if the broker was stopped.
+            The names of the workers and nodes that were running, followed by `"kafka"` if the broker was stopped.
 
         Raises:
             SettingsError: The directory holds no cluster.
@@ -241,25 +246,38 @@ class LocalCluster:
         """
         with self._locked():
             state = read_state(self.directory)
-            running = [node for node in state["nodes"] if is_running(node)]
-            node_processes = list(filter(None, map(process_of, running)))
-            workers = [child for process in node_processes for child in children_of(process)]
-            for process in node_processes:
-                send_signal(process, signal.SIGTERM)
-            still_running = await_exits(node_processes, STOP_S)
-            for process in [*still_running, *workers]:
-                send_signal(process, signal.SIGKILL)
-            await_exits([*still_running, *workers], 5.0)
+            # The workers go first, because they need a node to record their last outcomes.
+            stopped = [*_stop(state["worker_programs"]), *_stop(state["nodes"])]
             for child in self._children:  # a child that exited by itself may still be ending its threads
                 with suppress(subprocess.TimeoutExpired):
                     child.wait(5)
             self._reap()
-            stopped = [str(node["name"]) for node in running]
             broker = DevBroker.attach(self.directory / "broker") if state["own_broker"] else None
             if broker is not None:
                 broker.stop()
                 stopped.append("kafka")
             return stopped
+
+    def restart_workers(self, timeout_s: float = READY_S) -> list[str]:
+        """Stop the workers gracefully and start them again, so that they run the current code.
+
+        Args:
+            timeout_s: Seconds to wait for the new workers.
+
+        Returns:
+            The names of the workers.
+
+        Raises:
+            LocalClusterError: A worker failed to start, for example because its handlers cannot be imported.
+            SettingsError: The directory holds no cluster.
+            Unavailable: A worker did not connect in time, or another command is using the directory.
+        """
+        with self._locked():
+            state = read_state(self.directory)
+            _stop(state["worker_programs"])
+            self._reap()
+            self._start_workers(state, time.monotonic() + timeout_s)
+            return [worker["name"] for worker in state["worker_programs"]]
 
     def kill(self, name: str) -> None:
         """Kill a node with SIGKILL to simulate a crash, and wait for it to exit.
@@ -353,8 +371,9 @@ class LocalCluster:
                 saved_state["kafka_config"] = self._requested["kafka_config"] or saved_state["kafka_config"]
             return self._with_handlers(saved_state)
         count = int(self._requested["nodes"])
-        # A peer port and an API port for each node, followed by the web ports of all nodes.
-        ports = free_ports(3 * count)
+        # A peer port and an API port for each node, followed by the web ports and the workers' ports of all nodes.
+        worker_names = [f"worker{index + 1}" for index in range(self._requested["worker_count"])]
+        ports = free_ports((4 if worker_names else 3) * count)
         state: dict[str, Any] = {
             "format": 1,
             "kafka": self._requested["kafka"] or "",
@@ -374,9 +393,14 @@ class LocalCluster:
                     "web": f"http://{HOST}:{ports[2 * count + index]}" if self._has_web else None,
                     "kafka": self._kafka_by_node[index] if self._kafka_by_node else None,
                     "workers": self._workers_by_node[index] if self._workers_by_node else None,
+                    "workers_listen": f"{HOST}:{ports[3 * count + index]}" if worker_names else None,
                     "data_dir": str(self.directory / f"node{index + 1}"),
                 }
                 for index in range(count)
+            ],
+            "worker_programs": [
+                {"name": name, "pid": 0, "create_time": 0.0, "log": str(self.directory / f"{name}.log")}
+                for name in worker_names
             ],
         }
         self._save(state)
@@ -390,7 +414,7 @@ class LocalCluster:
         requested = {name: self._requested[name] for name in CODE_SETTINGS}
         has_moved = state["cwd"] != str(Path.cwd()) and has_modules(Path.cwd(), modules_of(requested))
         if modules_of(requested) and (state | requested != state or has_moved):
-            if any(map(is_running, state["nodes"])):
+            if any(map(is_running, programs_of(state))):
                 raise LocalClusterError(
                     f"the cluster in {self.directory} is already running with the handlers {','.join(modules_of(state))} "
                     f"from {state['cwd']}: to change them, stop it first with `quorate down --dir {self.directory}`"
@@ -414,18 +438,40 @@ class LocalCluster:
         state["broker_pid"] = broker.pid
         self._save(state)
 
+    def _start_missing(self, state: dict[str, Any], programs: Sequence[NodeState]) -> None:
+        for program in filterfalse(is_running, programs):
+            try:
+                self._start(state, program)
+            finally:  # `down` needs the PID, even after a Ctrl-C at this point
+                self._save(state)
+
+    def _start_workers(self, state: dict[str, Any], deadline: float) -> None:
+        """Start the missing workers, and wait until every node knows their handlers and so accepts their tasks."""
+        self._start_missing(state, workers := state["worker_programs"])
+        for node in filter(is_running, state["nodes"] if workers else ()):
+            with Client(node["api"]) as client:
+                for _ in polling(deadline - time.monotonic(), POLL_S):
+                    if exited := next(filterfalse(is_running, workers), None):
+                        self._reap()
+                        raise LocalClusterError(f"{exited['name']} exited during startup: {last_log_line(exited)}")
+                    connected = {view.name for view in client.workers() if view.node and view.source}
+                    if not (missing := [worker for worker in workers if worker["name"] not in connected]):
+                        break
+                else:
+                    raise Unavailable(f"{missing[0]['name']} did not connect in time: {last_log_line(missing[0])}")
+
     def _start(self, state: dict[str, Any], node: NodeState) -> None:
-        """Start a node's process, and record its PID in `node`. The caller saves `state`."""
-        folder = Path(node["data_dir"])
-        folder.mkdir(parents=True, exist_ok=True)
+        """Start the process of a node or a worker, and record its PID in `node`. The caller saves `state`."""
+        log_of(node).parent.mkdir(parents=True, exist_ok=True)
         # Our own broker has no authentication, so QUORATE_KAFKA_* settings for another broker would lock the nodes out.
         without_kafka = {name: value for name, value in os.environ.items() if not name.startswith(ENVIRONMENT)}
         inherited = without_kafka if state["own_broker"] else os.environ
         # These are environment variables because a node of an earlier release would reject flags that it does not know.
         local = {"QUORATE_NO_ROLLBACK": "1", "QUORATE_API": ",".join(peer["api"] for peer in state["nodes"])}
-        command = node_command(state, node, self._take_over_topics)
+        is_worker = node in state["worker_programs"]
+        command = worker_command(state, node) if is_worker else node_command(state, node, self._take_over_topics)
         environment = {**inherited, **local, **self._environment(node["name"])}
-        child = self._spawn(command, state["cwd"], environment, folder / "node.log")
+        child = self._spawn(command, state["cwd"], environment, log_of(node))
         self._children.append(child)
         node["pid"] = child.pid
         node["create_time"] = psutil.Process(child.pid).create_time()
@@ -475,3 +521,17 @@ class LocalCluster:
             except OSError as error:
                 raise SettingsError(f"--dir {self.directory} cannot be used: {error.strerror}") from None
             yield
+
+
+def _stop(programs: Sequence[NodeState]) -> list[str]:
+    """Stop these nodes or workers with their child processes, and return the names of those that were running."""
+    running = list(filter(is_running, programs))
+    processes = list(filter(None, map(process_of, running)))
+    children = [child for process in processes for child in children_of(process)]
+    for process in processes:
+        send_signal(process, signal.SIGTERM)
+    left = [*await_exits(processes, STOP_S), *children]
+    for process in left:
+        send_signal(process, signal.SIGKILL)
+    await_exits(left, 5.0)
+    return [str(program["name"]) for program in running]

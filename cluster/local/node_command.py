@@ -1,4 +1,4 @@
-"""Builds the command line of a local cluster's node from `cluster.json`."""
+"""Builds the command lines of a local cluster's nodes and workers from `cluster.json`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         "--bind": HOST,
         "--peers": ",".join(voter["peer"] for voter in voters),
         "--kafka": node.get("kafka") or state["kafka"],
-        "--handlers": ",".join(state["handlers"]),
+        **({"--workers-listen": node["workers_listen"]} if state["worker_count"] else _code_options(state)),
         "--data-dir": node["data_dir"],
         "--api": node["api"],
         "--prefix": state["prefix"],
@@ -29,10 +29,6 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         "--guarantee": state["guarantee"],
         "--result-ttl-s": str(state["result_ttl_s"]),
     }
-    if state["celery_app"]:
-        options["--celery-app"] = state["celery_app"]
-    if state["celery_queues"]:
-        options["--celery-queues"] = ",".join(state["celery_queues"])
     if node["web"] is not None:
         options["--probes"] = node["web"].removeprefix("http://")
     if state["kafka_config"] is not None:
@@ -41,3 +37,19 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         options["--take-over-topics"] = take_over_topics
     join = [] if node in voters else ["--join"]
     return [*QUORATE, "node", *chain.from_iterable(options.items()), *join]
+
+
+def worker_command(state: dict[str, Any], worker: NodeState) -> list[str]:
+    """Return the command that starts one of the `worker_programs`."""
+    addresses = ",".join(node["api"] for node in state["nodes"])
+    options = {"--api": addresses, "--name": worker["name"], **_code_options(state)}
+    return [*QUORATE, "worker", *chain.from_iterable(options.items())]
+
+
+def _code_options(state: dict[str, Any]) -> dict[str, str]:
+    options = {"--handlers": ",".join(state["handlers"])}
+    if state["celery_app"]:
+        options["--celery-app"] = state["celery_app"]
+    if state["celery_queues"]:
+        options["--celery-queues"] = ",".join(state["celery_queues"])
+    return options

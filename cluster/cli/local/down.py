@@ -16,7 +16,7 @@ def down(
     directory: Annotated[Path, typer.Option("--dir", help="The directory that was given to `quorate up`.")],
     json_output: JsonOption = False,
 ) -> None:
-    """Stop the nodes and the broker of a local cluster. Its data is kept."""
+    """Stop the workers, the nodes and the broker of a local cluster. Its data is kept."""
     with reporting_errors():
         ended = LocalCluster.attach(directory).down()
         print_either(json_output, {"ended": ended}, f"stopped: {', '.join(ended) or 'nothing was running'}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,7 +15,7 @@ from quorate.cluster.cli.local.reloading import reload_everywhere, require_live,
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.local.cluster_file import SHELL_FILE, is_running, modules_of, read_state
+from quorate.cluster.local.cluster_file import SHELL_FILE, is_running, modules_of, programs_of, read_state
 from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.cluster.local.kafka_jars import has_kafka
 from quorate.cluster.local.local_cluster import LocalCluster, LocalClusterError
@@ -62,6 +63,15 @@ def up(
     workers: Annotated[
         int, typer.Option(min=1, help="Worker processes per node that may run long tasks concurrently.")
     ] = 1,
+    worker_count: Annotated[
+        int,
+        typer.Option(
+            min=0,
+            max=100,
+            help="Number of `quorate worker` programs, which run the handlers instead of the nodes. 0: the nodes run "
+            "them.",
+        ),
+    ] = 0,
     prefix: Annotated[str, typer.Option(help="Prefix of the Kafka topic names.")] = "quorate",
     guarantee: Annotated[
         Guarantee, typer.Option(help="Delivery guarantee for handlers that do not declare one.")
@@ -110,15 +120,17 @@ def up(
             web=True,
             voters=voters,
             take_over_topics=take_over_topics,
+            worker_count=worker_count,
         )
         # An existing cluster keeps its original settings, so warn about options on the command line that differ.
         given = {"nodes": nodes, "voters": voters, "workers": workers, "prefix": prefix, "guarantee": guarantee}
+        given["worker_count"] = worker_count
         sources = {name: getattr(context.get_parameter_source(name), "name", "") for name in given}
         explicit = {name: value for name, value in given.items() if sources[name] == "COMMANDLINE"}
         for warning in cluster.without_effect(explicit):
             echo(warning, err=True)
         was_running = _is_running(directory)
-        if not was_running or not all(map(is_running, read_state(directory)["nodes"])):
+        if not was_running or not all(map(is_running, programs_of(read_state(directory)))):
             download_note = "" if kafka or has_kafka() else " (downloading Kafka first)"
             echo(f"starting the cluster in {directory}{download_note} ...", err=True)
         try:
@@ -143,7 +155,9 @@ def up(
             else:
                 _describe(description, directory)
             if reload:
-                _reload_on_save(client, cluster.directory)
+                _reload_on_save(client, cluster)
+            elif was_running and "workers" in description:
+                echo("running workers keep their code; to restart them after each edit, add --reload", err=True)
             elif was_running:
                 echo(
                     f"running nodes keep their code; after an edit, run `quorate handlers reload --dir {directory}`",
@@ -156,21 +170,25 @@ def _describe(description: dict[str, Any], directory: Path) -> None:
     for node in description["nodes"]:
         page = f"  web UI {node['web']}/" if node["web"] else ""
         echo(f"{node['name']}  api {node['api']}{page}  pid {node['pid']}  {node['data_dir']}")
+    for worker in description.get("workers", ()):
+        echo(f"{worker['name']}  pid {worker['pid']}  {worker['log']}")
     echo(f"to set QUORATE_API in this shell: source {shlex.quote(str(directory / SHELL_FILE))}")
     echo(f"try: quorate nodes --dir {directory}")
 
 
-def _reload_on_save(client: Client, directory: Path) -> None:
+def _reload_on_save(client: Client, cluster: LocalCluster) -> None:
     """Reload after every change, until Ctrl-C or until the cluster stops. Progress goes to stderr."""
+    directory = cluster.directory
     state = read_state(directory)
+    reload = partial(_restart_workers, cluster) if state["worker_count"] else partial(_reload, client)
     watch = SourceWatch(Path(state["cwd"]), modules_of(state), ignored=directory)
     echo(f"watching the Python files in {', '.join(map(str, watch.roots))}", err=True)
     with suppress(KeyboardInterrupt):
-        _reload(client)  # files may have changed since the nodes imported them
+        reload()  # files may have changed since the nodes imported them
         while changed := watch.wait(lambda: _is_running(directory)):
             more = f" and {len(changed) - 1} more" if len(changed) > 1 else ""
             echo(f"{os.path.relpath(changed[0])}{more} changed; reloading", err=True)
-            _reload(client)
+            reload()
     is_up = _is_running(directory)
     echo(f"stop the cluster with `quorate down --dir {directory}`" if is_up else "the cluster has stopped", err=True)
 
@@ -186,12 +204,22 @@ def _reload(client: Client) -> None:
         echo(summary(views, ""), err=True)
 
 
+def _restart_workers(cluster: LocalCluster) -> None:
+    """Restart the workers, and print the outcome instead of raising."""
+    try:
+        echo(f"the new code is live on {', '.join(cluster.restart_workers(RELOAD_S))}", err=True)
+    except QuorateError as error:
+        echo(f"quorate: {error}", err=True)
+    finally:
+        cluster.leave()
+
+
 def _is_running(directory: Path) -> bool:
     return (directory / "cluster.json").exists() and any(map(is_running, read_state(directory)["nodes"]))
 
 
 def _running_parts(directory: Path) -> list[str]:
-    """Return the names of the cluster's running processes: "kafka" for its own broker, and the nodes."""
-    nodes = read_state(directory)["nodes"] if (directory / "cluster.json").exists() else []
+    """Return the names of the cluster's running processes: "kafka" for its own broker, the nodes and the workers."""
+    nodes = programs_of(read_state(directory)) if (directory / "cluster.json").exists() else []
     broker = [] if DevBroker.attach(directory / "broker") is None else ["kafka"]
     return [*broker, *(node["name"] for node in nodes if is_running(node))]
