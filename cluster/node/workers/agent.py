@@ -44,6 +44,7 @@ from quorate.consensus.guest_ledger import GuestLedger
 from quorate.executor import Handler, Label
 
 GOODBYE_S = 3.0  # for each step of recording a worker's last outcomes and closing its session
+SILENT_BEATS = 3  # a worker that has missed this many beats may be dead, and gets no more tasks
 
 _log = logging.getLogger(__name__)
 
@@ -169,11 +170,16 @@ class Agent:
 
     @property
     def is_taking(self) -> bool:
-        return self.is_connected and not (self._is_leaving or self.flow.is_drained)
+        return self.is_connected and not (self._is_leaving or self.flow.is_drained or self._is_silent)
+
+    @property
+    def _is_silent(self) -> bool:
+        beat_s = self._host.context.timings.lease_s / protocol.BEATS_PER_LEASE
+        return time.monotonic() >= self.flow.heard_s + SILENT_BEATS * beat_s
 
     @property
     def is_cut_off(self) -> bool:
-        return self._host.contact.is_cut_off or time.monotonic() >= self._ledger.leased_until_s
+        return self._host.contact.is_cut_off or self._is_silent or time.monotonic() >= self._ledger.leased_until_s
 
     @property
     def task_count(self) -> int:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.dispatch.instructions import Effect, Send
 from quorate.cluster.node.flow.flow_thread import DRAIN_POLL_S, FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage
 from quorate.cluster.node.flow.node_state import FlowContext
@@ -64,6 +65,11 @@ class WorkerFlow(FlowThread):
         self._proxy.flush(now)
         if any(type(item) is PeerMessage for item in items):
             self._router.pass_on(self._queues.offered_handlers)
+
+    def _carry_out(self, instruction: Effect, now: float) -> None:
+        """Fall silent with the worker, so that the owners have taken back their loans by the time its claims end."""
+        if self._is_connected or type(instruction) is not Send:
+            super()._carry_out(instruction, now)
 
     def _adopt(self, now: float, wall_ms: int) -> None:
         tasks, adopted, self._adopted = self._tasks, self._adopted, ()
