@@ -101,6 +101,8 @@ class Changes:
         """Shut a node down gracefully, and start it again."""
         if node.is_alive and not node.is_stopping:
             node.is_stopping = True
+            if self._world.guests:
+                node.hosting.stop()
             node.flow.stop_running()
             node.workers.begin_to_stop()
             node.keep_soon()
@@ -168,7 +170,7 @@ class Changes:
         return self._world.chance.choice(self._world.scenario.absences_s)
 
     def _exit_when_idle(self, node: Node) -> None:
-        if len(node.flow._tasks) or node.keys.session in self._world.ledger.table.state.sessions:
+        if len(node.flow._tasks) or node.hosting.sites or node.keys.session in self._world.ledger.table.state.sessions:
             self._world.after(0.02, partial(self._exit_when_idle, node), node)
         else:
             self._end(node)
@@ -180,6 +182,7 @@ class Changes:
     def _end(self, node: Node, *, is_outwaited: bool = False) -> None:
         world, node.is_alive = self._world, False
         node.workers.close()
+        node.hosting.close()
         world.invariants.checks.update(node.flow.counters)
         for offset in sorted(node.delayer.offered):
             world.kafka.offer_later(offset)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable
 
-from quorate.cluster.node.lifecycle.events import Event, RecordsArrived
+from quorate.cluster.node.lifecycle.events import Event, RecordsArrived, RunAdopted
 from quorate.cluster.node.lifecycle.instructions import Complete, GiveBack, Instruction
 from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.values.log.records import RecordOrigin
@@ -27,6 +27,8 @@ class Deliveries:
     def check(self, event: Event, instructions: Iterable[Instruction], core: Container[int]) -> None:
         if isinstance(event, RecordsArrived):
             self._records |= {(record.origin, record.offset): record for record in event.records}
+        elif isinstance(event, RunAdopted):
+            self._records[event.record.origin, event.record.offset] = event.record
         for each in instructions:
             if isinstance(each, Complete | GiveBack):
                 for offset in each.offsets:

@@ -29,11 +29,13 @@ from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
 from quorate.executor import Guarantee, Task
 from tests.dispatch.dependency_checker import DependencyChecker
+from tests.dispatch.guest_checker import GuestChecker
 from tests.dispatch.limits import PURGED_TENANT, LimitChecker
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, POISON, PURGED, RENAMED, TENANT_LIMIT
 from tests.dispatch.successes import SuccessChecker
 
 if TYPE_CHECKING:
+    from tests.dispatch.flow_site import FlowSite
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
@@ -80,6 +82,7 @@ class Invariants:
         self.checks: Counter[str] = Counter()
         self.limits = LimitChecker(world)
         self.successes, self.dependencies = SuccessChecker(world), DependencyChecker(world)
+        self.guests = GuestChecker(world, Violation)
         self.has_faults = not world.scenario.is_connected
 
     def must_fail(self, key: int) -> bool:
@@ -91,15 +94,15 @@ class Invariants:
             wanted=Guarantee(submit.guarantee) if submit.guarantee else None
         )
 
-    def handled(self, node: Node, event: Event, instructions: Sequence[Instruction]) -> None:
+    def handled(self, node: FlowSite, event: Event, instructions: Sequence[Instruction]) -> None:
         """Count the ledger's answers, and check what `TaskLife` has made of an event."""
         match event:
             case RecordsArrived() if self._world.scenario.is_connected:  # a suspended node may act on older rules
                 for record in event.records:
                     self._check_tenant(record)
-                    self._world.operator.pausing.dispatched(node, record.task.key)
+                    self._world.operator.pausing.dispatched(node.runner, record.task.key)
             case RunsSucceeded():
-                for fault in filter(None, (self.successes.fault(node, key) for key in event.keys)):
+                for fault in filter(None, (self.successes.fault(node.runner, key) for key in event.keys)):
                     raise Violation(fault)
             case ClaimAnswered():
                 self.checks.update(f"claim {answer.kind.name}" for answer in event.answers)
@@ -115,7 +118,7 @@ class Invariants:
             if task.key in node.life._store.cancelling:
                 raise Violation(f"cancelled task offered: key {task.key} on {node.name}")
 
-    def offered(self, node: Node, tasks: Sequence[Task]) -> None:
+    def offered(self, node: FlowSite, tasks: Sequence[Task]) -> None:
         """Check the tasks that are passed to the executor against the pauses and purges of this moment."""
         rules = self._world.rules
         for task in tasks if self._world.scenario.is_connected else ():
@@ -141,15 +144,16 @@ class Invariants:
         if len(tasks) > (declared.batch.size if declared.batch else 1):
             raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
         for task in tasks:
-            claim = task.lease if node.life.claim_of(task.key)[0] == task.attempt else 0
+            claim, envelope = node.claim_of(task), decode_envelope(node.record(task.key).value)
             if claim:
                 self._check_claim(task)
-            if fault := self.dependencies.fault_at_start(task.key, task.after, node.flow.envelope(task.key)):
+                self.guests.started_with_claim(task.key)
+            if fault := self.dependencies.fault_at_start(task.key, task.after, envelope):
                 raise Violation(fault)
             self.successes.started(task.key)
             self.runs.append(Run(task.key, node, claim))
-            self._world.debouncing.started(task.key, node.flow.envelope(task.key))
-            self.started(node, task.key, node.flow.envelope(task.key).after)
+            self._world.debouncing.started(task.key, envelope)
+            self.started(node, task.key, envelope.after)
 
     def _check_claim(self, task: Task) -> None:
         if any(run.key == task.key and run.lease for run in self.runs):
@@ -163,8 +167,10 @@ class Invariants:
         self.failures[task.key] += has_failed
         if not has_failed:
             self.successes.ended(node, task.key)
+        if node.is_guest and node.is_alive and not has_failed:
+            self.guests.succeeded(task.key)
         if node.is_alive and not has_failed:
-            self._succeeded.setdefault(task.key, {})[node.keys.session] = node
+            self._succeeded.setdefault(task.key, {})[node.session] = node
         if node.is_alive and task.key in node.flow._tasks._cancels._cancelled:
             self._interrupted.setdefault(task.key, set()).add(node)
 
@@ -181,16 +187,16 @@ class Invariants:
         )
         if has_failed and world.scenario.is_connected:
             raise Violation(f"failed attempt ran again: key {key}, after {after}, {claim}")
-        if node.keys.session in self._barred.get(key, ()):
+        if node.session in self._barred.get(key, ()):
             raise Violation(f"cancelled task started: key {key} on {node.name}")
         if submit.handler == PURGED:
             raise Violation(f"paused task started: key {key}")
-        if (suspicion := node.life.record(key).suspicion).group and world.scenario.has_only_poison:
+        if (suspicion := node.record(key).suspicion).group and world.scenario.has_only_poison:
             world.after(probation_s(suspicion) + CLEARING_S, partial(self._check_cleared, self.runs[-1]), node)
         if self.starts[key] == 1 and world.now - submit.at_s > submit.prompt_s:
             raise Violation(f"started late: key {key} of {submit.handler} after {world.now - submit.at_s:.2f} s")
         if submit.handler == LIMITED:
-            running = [world.submits[other] for each in world.living() for other in each.workers.running]
+            running = [world.submits[other] for each in world.runners() for other in each.workers.running]
             if sum(one.handler == LIMITED and one.tenant == submit.tenant for one in running) > TENANT_LIMIT:
                 raise Violation(f"tenant limit exceeded: key {key}")
         if exceeded := self.limits.violation(node, key):
@@ -251,7 +257,7 @@ class Invariants:
         if answer.state is not CancelState.CANCELLED:
             return
         self._barred[answer.key] = heard
-        stopped = [node for node in self._interrupted.pop(answer.key, ()) if node.keys.session in heard]
+        stopped = [node for node in self._interrupted.pop(answer.key, ()) if node.session in heard]
         if stopped and answer.node is None and not self.has_faults:
             raise Violation(f"start not reported: key {answer.key} had started on {stopped[0].name}")
         for session, node in self._succeeded.get(answer.key, {}).items():
@@ -263,7 +269,7 @@ class Invariants:
         for run in self.runs:
             # A node that marks a task cannot know of a run without a claim on another node.
             is_known = run.lease or is_marked_by_caller or not self.has_faults
-            if run.key == answer.key and run.node.keys.session in heard and is_known:
+            if run.key == answer.key and run.node.session in heard and is_known:
                 raise Violation(f"cancelled task runs: {run}")
 
     def told_running(self, key: int) -> None:

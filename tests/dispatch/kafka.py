@@ -276,7 +276,7 @@ class Scanner:
             self._world.invariants.checks["reread"] += 1
             has_failed = self._world.kafka.is_down or self._world.chance.random() < self._world.loss
             found = ([], request.first) if has_failed else self._partitions[request.partition].read(*request[3:])
-            self._node.inbox.put(Fetched(request, *found))
+            self._node.router.put(Fetched(request, *found))
 
         self._world.after(self._world.jitter(0.02), answer, self._node)
 

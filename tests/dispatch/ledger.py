@@ -11,9 +11,11 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.cancels.cancels_table import CancelsTable, acknowledge
 from quorate.cluster.node.dependencies.links import Link
+from quorate.cluster.node.members.workers_table import OPCODE, WorkersTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable, evict_command
 from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.values.timings import DEFAULT_TIMINGS
 from quorate.consensus import ConsensusError, OutcomeUnknown, operations
 from quorate.consensus.key_reads import KeyReads
 from quorate.consensus.ledger.commands import Entry, Opcode, encode_entry
@@ -28,12 +30,18 @@ if TYPE_CHECKING:
 
 LEADER = 1
 LEASE_S, RENEW_S, LEASE_MARGIN_S = 5.0, 1.0, 1.0
+GUEST_LEASE_S = DEFAULT_TIMINGS.lease_s  # the real one, because a guest's margins are fixed
 KEYS_MAX = 10_000
 AGAIN_S = 0.1
+FENCED = ("has moved to another connection", "has attached on a later connection")
 
 
-def _machine(table: PartitionsTable, orders: OrderTable, cancels: CancelsTable, permits: PermitsTable) -> LedgerMachine:
-    machine = LedgerMachine([table, orders, orders.bursts, cancels, permits, permits.pauses])
+def _machine(copy: Ledger | Replica) -> LedgerMachine:
+    """Give a copy of the ledger its tables, and return their state machine."""
+    copy.table, copy.orders, copy.cancels = PartitionsTable(), OrderTable(), CancelsTable()
+    copy.permits, copy.workers = PermitsTable(), WorkersTable()
+    tables = copy.table, copy.orders, copy.orders.bursts, copy.cancels, copy.permits, copy.permits.pauses, copy.workers
+    machine = LedgerMachine(list(tables))
     machine.blocks.next_key = KEYS_MAX
     return machine
 
@@ -52,13 +60,8 @@ class Ledger:
         self.append(acknowledge(1, 2**31, ()))  # the leader's own session runs no tasks
 
     def _load(self, entries: list[bytes]) -> None:
-        self.table, self.orders, self.cancels, self.permits = (
-            PartitionsTable(),
-            OrderTable(),
-            CancelsTable(),
-            PermitsTable(),
-        )
-        self.machine, self.entries = _machine(self.table, self.orders, self.cancels, self.permits), entries
+        self.machine, self.entries = _machine(self), entries
+        self._renewals: dict[int, int] = {}  # of the guests' sessions
         for entry in entries:
             self.machine.apply(entry, 1)
 
@@ -95,7 +98,7 @@ class Ledger:
 
     def close_expired(self) -> None:
         for session, at_s in list(self.renewed_s.items()):
-            if self._world.now - at_s > LEASE_S + LEASE_MARGIN_S:
+            if self._world.now - at_s > (GUEST_LEASE_S if session in self._renewals else LEASE_S) + LEASE_MARGIN_S:
                 self._world.invariants.checks["lease expired"] += 1
                 self.close(session)
 
@@ -108,16 +111,28 @@ class Ledger:
         self.entries.append(encode_entry(Entry(proposer, seq, 0, 0, [command])))
         for node in self._world.living():
             node.keys.follow()
-        return self.machine.apply(self.entries[-1], 1).answers
+        answers = self.machine.apply(self.entries[-1], 1).answers
+        if command[0] == OPCODE:
+            self._follow_guests()
+        return answers
+
+    def _follow_guests(self) -> None:
+        """Note the guests' sessions that a command has opened, renewed or closed."""
+        sessions = {
+            number: each.renewals for number, each in self.machine.sessions.items() if each.is_guest and each.open
+        }
+        for number in self._renewals.keys() - sessions.keys():
+            self.renewed_s.pop(number, None)
+        self.renewed_s |= {number: self._world.now for number, _ in sorted(sessions.items() - self._renewals.items())}
+        self._renewals = sessions
 
 
 class Replica(KeyReads):
     """A node's `KeyService`. A call is answered once this replica has applied its entry, unless the answer is lost."""
 
     def __init__(self, world: World, node: Node) -> None:
-        self._world, self._node, self.table, self.orders = world, node, PartitionsTable(), OrderTable()
-        self.cancels, self.permits = CancelsTable(), PermitsTable()
-        self._machine = _machine(self.table, self.orders, self.cancels, self.permits)
+        self._world, self._node, self._machine = world, node, _machine(self)
+        self.site: Any = node
         self._raft = SimpleNamespace(ledger=self._machine)  # type: ignore[assignment]
         self._proposer = next(world.ledger.proposers)
         self.session = world.ledger.open(self._proposer, node.name)
@@ -154,7 +169,7 @@ class Replica(KeyReads):
 
     def execute_future(self, keys: Sequence[Any], *, outcome: str) -> Future[Any]:
         future = self.propose(operations.execute(keys, outcome))
-        self._world.reach_in_turn(self._node, Moment.MARK_SENT)
+        self._world.reach_in_turn(self.site, Moment.MARK_SENT)
         return future
 
     def doubt_future(self, keys: Sequence[int], why: str) -> Future[Any]:
@@ -174,20 +189,35 @@ class Replica(KeyReads):
     def command_future(self, fields: Sequence[Any], timeout_s: float = 0.0) -> Future[Any]:
         return self.propose(operations.command(fields))
 
+    def command(self, fields: Sequence[Any], timeout_s: float) -> Any:
+        return self._world.blocking.result(self.submit(operations.command(fields)), timeout_s)
+
     def propose(self, operation: Operation[Any]) -> Future[Any]:
+        self._world.step(self._node)
+        return self.submit(operation)
+
+    def submit(self, operation: Operation[Any], guest: GuestReplica | None = None) -> Future[Any]:
         world, node, future = self._world, self._node, Future[Any]()
-        world.step(node)
-        world.trace(f"{node.name} proposes {operation.command(self.session)}")
+
+        def command() -> list[Any]:
+            return (
+                operation.command(self.session) if guest is None else [*guest.prefix, operation.command(guest.session)]
+            )
+
+        world.trace(f"{node.name} proposes {command()!r:.600}")
 
         def arrive() -> None:
-            answers = world.ledger.append(operation.command(self.session), self._proposer)
+            answers = world.ledger.append(command(), self._proposer)
             if not node.is_alive:
                 return
             if not isinstance(answers[0], dict):
                 self._once_applied(partial(self._answer, future, operation.read(answers[0])))
+            elif any(text in answers[0]["refused"] for text in FENCED):
+                world.invariants.checks["host fenced"] += 1
+                self._once_applied(partial(future.set_exception, ConsensusError(answers[0]["refused"])))
             elif "is closed" not in answers[0]["refused"]:
                 raise Violation(f"the ledger refused a command of {node.name}: {answers}")
-            elif operation.needs_session:
+            elif operation.needs_session and guest is None:
                 world.after(AGAIN_S, partial(self._send_to_leader, arrive), node)
             else:
                 self._once_applied(partial(future.set_exception, ConsensusError(answers[0]["refused"])))
@@ -256,3 +286,26 @@ class Replica(KeyReads):
             if self._applied in self._answers:
                 self._answers.pop(self._applied)()
         self.on_change()
+
+
+class GuestReplica(Replica):
+    """Stands in for `GuestLedger`. Its commands go through the host's replica, and reach the real `WorkersTable`."""
+
+    def __init__(self, member: Replica, session: int, prefix: Sequence[Any]) -> None:
+        self._member, self.session, self.prefix = member, session, prefix
+        self._world, self._raft, self._lost_answers = member._world, member._raft, member._lost_answers
+        self.leased_until_s = 0.0
+
+    def lease(self) -> tuple[int, float]:
+        return self.session, self.leased_until_s
+
+    def propose(self, operation: Operation[Any]) -> Future[Any]:
+        self._world.step(self.site)
+        return self._member.submit(operation, self)
+
+    def release(self, pairs: Sequence[tuple[int, int]], timeout_s: float) -> Any:
+        self._world.invariants.checks["unreported claim released"] += len(pairs)
+        return self._world.blocking.result(self._member.submit(operations.release(pairs), self), timeout_s)
+
+    def close_session(self, session: int, timeout_s: float) -> Any:
+        return self._world.blocking.result(self._member.submit(operations.close_session(session), self), timeout_s)

@@ -44,7 +44,7 @@ class LimitChecker:
         world = self._world
         task = world.submits[key]
         if key > len(world.submits):  # a debounced task has the tenant of its last submit
-            task = task._replace(tenant=node.flow.origin(key).queue.tenant)
+            task = task._replace(tenant=node.record(key).origin.queue.tenant)
         start = self._latest[key, node] = Start(world.now, node.name, task)
         self.starts.append(start)
         self._by_tenant.setdefault(task.tenant, []).append(start)

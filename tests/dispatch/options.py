@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import math
 import random
 from collections.abc import Callable, Collection
 from dataclasses import replace
@@ -14,6 +15,7 @@ from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
 from tests.dispatch.dependencies import jobs, with_dependencies
+from tests.dispatch.guest_scenarios import with_guests, with_one_loss
 from tests.dispatch.key_holders import holding
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
 from tests.dispatch.quotas import crowded, quotas
@@ -37,6 +39,8 @@ from tests.dispatch.scenario import (
 from tests.dispatch.sites import SITES
 
 Draw = Callable[[random.Random], Any]
+GUEST_SHARE = 0.25
+SUBMITS_MAX = 150  # in a scenario with guests
 
 
 def _one_of(*values: Any) -> Draw:
@@ -281,6 +285,19 @@ def poisoned(seed: int) -> Scenario:
 
 def any_scenario(seed: int) -> Scenario:
     """Return the scenario that the simulation plays for a seed."""
+    return on_guests(seed) if random.Random(f"layout {seed}").random() < GUEST_SHARE else on_nodes(seed)
+
+
+def on_guests(seed: int) -> Scenario:
+    """Return a scenario with guests. Those that time a layout of nodes give way to the loss of one host."""
+    base = on_nodes(seed)
+    is_timed = base.checks_recovery or any(each.prompt_s < math.inf for each in base.submits)
+    if is_timed or base.key_holders or len(base.submits) > SUBMITS_MAX or base.has_real_thresholds:
+        return with_one_loss(combined(seed - seed % 2) if seed % 3 else outlasting(seed), seed)
+    return with_guests(base)
+
+
+def on_nodes(seed: int) -> Scenario:
     shapes = combined, harsh, retrying, outlasting, combined, cancelling, ambushed, poisoned
     shapes += recovering, ambushed, bystander, sharing, quotas, crowded
     shape = shapes[seed % len(shapes)]

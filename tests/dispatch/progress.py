@@ -15,6 +15,7 @@ from quorate.cluster.node.dispatch.loans.loan_messages import SILENCE_S
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, NodeLoad
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.queues.queue_counts import BUSY_AFTER_MS, QueueCounter
+from quorate.cluster.node.workers.worker_news import with_workers
 from quorate.cluster.values.formats.envelope import decode_key
 from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.consensus import ClaimState
@@ -25,6 +26,8 @@ from tests.dispatch.scenario import (
     CLUSTER_FAULTS,
     FAULTS,
     GARBAGE,
+    GUEST_FAULTS,
+    LINK_FAULTS,
     ONE_WAY_CUTS,
     PLAIN,
     RECOVERIES,
@@ -42,6 +45,12 @@ LEDGER_DELAYS = 6  # added to both, for the steps of a claim, a permit and a han
 RECENT_S = 0.3  # a node that has started a call this recently is not idle
 BACK_OFF_S, GAUGES_S = 10.0, 5.0  # how late an executor may notice that its workers can start, or that memory is free
 TOPOLOGY = (*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, "restart", "join", "drain", *RECOVERIES)
+TOPOLOGY += (*GUEST_FAULTS, *LINK_FAULTS, "restart_guest")
+
+
+def _status(node: Node) -> NodeNews:
+    own = NodeNews(handlers=list(node.workers.handlers), index=node.flow.summary)
+    return with_workers(own, node.hosting.workers.agents)
 
 
 class Progress:
@@ -63,7 +72,7 @@ class Progress:
 
     def look(self) -> None:
         world = self._world
-        for node in world.living():
+        for node in world.runners():
             if node.workers.are_failing:
                 self._failing_s[node] = world.now
             if node.workers.is_short_of_memory:
@@ -77,7 +86,7 @@ class Progress:
         self._since_s = {name: self._since_s.get(name, world.now) for name in suspicions}
         for name, (allowed_s, message) in suspicions.items():
             if world.now - self._since_s[name] > allowed_s + LEDGER_DELAYS * world.scenario.lag_s:
-                reasons = {node.name: node.flow.summary.reasons for node in world.living()}
+                reasons = {node.name: node.flow.summary.reasons for node in world.runners()}
                 raise Violation(f"{message}, for {world.now - self._since_s[name]:.2f} s; reported: {reasons}")
 
     def _has_fault(self) -> bool:
@@ -86,7 +95,8 @@ class Progress:
             not node.is_alive or node.is_cut or node.is_cut_off or node.is_stopping or node.paused_until_s > world.now
             for node in nodes
         )
-        has_old_sessions = world.ledger.renewed_s.keys() != {node.keys.session for node in nodes}
+        is_away |= any(guest.is_away for guest in world.guests.values())
+        has_old_sessions = world.ledger.renewed_s.keys() != {each.session for each in world.runners()}
         is_electing = world.now < world.ledger.elected_s
         return bool(is_away or has_old_sessions or is_electing or world.loss or world.kafka.is_down or world.suspended)
 
@@ -102,7 +112,7 @@ class Progress:
         queued = self._queued()
         free = {key: task for key, task in queued.items() if not self._may_be_held(key, task)}
         quotas = QuotaFacts(world, free.values(), RECENT_S)
-        idle = [node for node in world.living() if self._is_idle(node)]
+        idle = [node for node in world.runners() if node.has_handlers and self._is_idle(node)]
         for key, task in free.items():
             if self._is_judged(key, task):
                 suitable = (each for each in idle if self._suits(each, task) and not self._settles_elsewhere(key, each))
@@ -112,7 +122,7 @@ class Progress:
                     allowed_s = IDLE_S + (batch.wait_s if batch else 0.0)
                     message = f"idle wait: key {key} of {task.handler} could start on {node.name}"
                     yield (key, world.invariants.starts[key]), (allowed_s, message)  # a run can fit between two looks
-        for node in world.living():
+        for node in world.runners():
             for handler, reason, _ in node.flow.summary.reasons:
                 world.invariants.checks[f"reason {reason.cause.name}"] += 1
                 if not self._is_true(reason, handler, node, queued, quotas):
@@ -176,7 +186,7 @@ class Progress:
         """A task that has waited for `settle_s` stays with its claim, because another node would have to wait again."""
         world, claim = self._world, self._world.ledger.machine.claims.get(key)
         check = world.handlers.get(world.submits[key].handler, world.handlers[PLAIN]).check
-        is_elsewhere = claim is not None and claim.state is ClaimState.HELD and claim.session != node.keys.session
+        is_elsewhere = claim is not None and claim.state is ClaimState.HELD and claim.session != node.session
         return is_elsewhere and check is not None and check.settle_s > 0 and not check.is_fencing
 
     def _has_predecessor(self, key: int, task: Submit) -> bool:
@@ -234,7 +244,7 @@ class Progress:
             case Cause.NO_HANDLER:
                 return declared is None or (handler == SPECIAL and not node.is_special) or self._is_failing(node)
             case Cause.NO_WORKER:
-                return node.is_drained
+                return node.is_drained or (bool(world.guests) and (handler not in node.workers.handlers))
             case Cause.FAILING_WORKERS:
                 return self._is_failing(node)
             case Cause.MEMORY:
@@ -253,7 +263,7 @@ class Progress:
                 claims = (
                     world.ledger.machine.claims.get(key) for key, task in queued.items() if task.handler == handler
                 )
-                is_claimed = any(claim is not None and claim.session == node.keys.session for claim in claims)
+                is_claimed = any(claim is not None and claim.session == node.session for claim in claims)
                 return declared.check is not None and (is_claimed or self._is_working(node))
             case Cause.PROBATION:
                 deaths = world.invariants.interruptions
@@ -287,8 +297,7 @@ class Progress:
     def _without_reason(self) -> set[str]:
         """Return the handlers for which `quorate queue counts` would give no reason."""
         world = self._world
-        statuses = (NodeNews(handlers=list(node.workers.handlers), index=node.flow.summary) for node in world.living())
-        news = [decode_news(encode_news(status)) for status in statuses]
+        news = [decode_news(encode_news(_status(node))) for node in world.living()]
         backlog = BacklogCounter(lambda *_: "cpu-long", lambda _: True).count(
             [NodeLoad(each.index, {}, {}) for each in news], partitions=0, paused=(), delayed=0, now_ms=world.wall_ms
         )

@@ -41,7 +41,7 @@ class QuotaFacts:
                 if world.now - start.at_s < counted_s or (id(start) in running and not subject.limit.per):
                     self._used[subject] += self._units(start.task, subject)
         self.contended: set[Subject] = set()
-        tasks = [(task, node.name) for task in waiting if self.subjects(task, "") for node in world.living()]
+        tasks = [(task, node.name) for task in waiting if self.subjects(task, "") for node in world.runners()]
         known = -1
         while known < len(self.contended):  # a task behind a reservation may make one of its own
             known = len(self.contended)

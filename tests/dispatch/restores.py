@@ -61,6 +61,8 @@ class Restores:
         self.is_stopped = True
         for node in world.living():
             world.changes.crash(node)
+        for guest in list(world.guests.values()):
+            world.guest_changes.crash_guest(guest)
         world.after(DOWN_S, partial(self._recover, recover))
 
     def restore(self) -> None:

@@ -19,6 +19,7 @@ from quorate.cluster.node.lifecycle import life_driver, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep
 from quorate.cluster.node.recovery import key_ceiling
 from tests.dispatch import recovery
+from tests.dispatch.hosting import replace_the_threads
 from tests.dispatch.invariants import Violation
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.options import any_scenario
@@ -69,11 +70,15 @@ def simulated(scenario: Scenario, mutant: str | None = None, *, is_traced: bool 
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.CRITICAL)
         world = World(scenario, is_traced=is_traced)
-        clock = SimpleNamespace(monotonic=lambda: world.now, time=lambda: world.wall_ms / 1000)
+        clock = SimpleNamespace(
+            monotonic=lambda: world.now, time=lambda: world.wall_ms / 1000, sleep=world.blocking.sleep
+        )
+        replace_the_threads(stack, world, clock)
         replace_the_machine(stack, clock)
         stack.enter_context(patch.object(life_driver, "time", clock))
         stack.enter_context(patch.object(tasks_in_flight, "random", SimpleNamespace(Random=lambda: world.chance)))
-        stack.callback(lambda: [node.workers._intake.release() for node in world.living()])
+        stack.callback(lambda: [node.workers._intake.release() for node in world.runners()])
+        stack.callback(world.blocking.close)
         yield world
 
 

@@ -24,6 +24,8 @@ OUTAGE_S = 2.0
 FAULTS = ("crash", "cut", "pause")  # of one node
 ONE_WAY_CUTS = ("mute", "deafen")
 RECOVERIES = ("restore", "roll_back", "roll_back_unnoticed")
+LINK_FAULTS = ("move", "break_link", "stall_link", "lose_welcome")  # of the connection between a guest and its host
+GUEST_FAULTS = ("crash_guest", "pause_guest", "cut_guest", "slow_answers")
 CLUSTER_FAULTS = ("crash_all", "crash_leader", "crash_broker")
 
 
@@ -80,7 +82,7 @@ class Edit(NamedTuple):
 
 
 class Change(NamedTuple):
-    """`action` names a method of `Changes` or `Operator`."""
+    """`action` names a method of `Changes`, `GuestChanges` or `Operator`. `node` may be the number of a guest."""
 
     at_s: float
     action: str
@@ -96,7 +98,9 @@ class Trap(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """The last `non_voters` nodes own no partitions, and those in `remote` have remote workers.
+    """The last `non_voters` nodes own no partitions, and those in `remote` have remote workers without sessions.
+
+    `guests` is the number of workers with sessions. If the scenario `has_bare_nodes`, only they have handlers.
 
     The action `step_fault` hits the node that is about to take the step `fault_step`. Each of the `traps` is set when
     the previous one has sprung. With `checks_recovery`, the cluster must finally regain its normal rate (`recovery.py`).
@@ -112,6 +116,9 @@ class Scenario:
     changes: Sequence[Change] = ()
     nodes: int = 3
     non_voters: int = 0
+    guests: int = 0
+    has_bare_nodes: bool = False
+    guest_absences_s: Sequence[float] = (1.0, 5.0, 9.0, 14.0)  # 9 s outlast a guest's lease, and 14 s its session
     partitions: int = 3
     slots: int = 3
     cache_bytes: int = 1 << 20
@@ -145,7 +152,8 @@ class Scenario:
     @property
     def has_only_poison(self) -> bool:
         """Whether nodes die only of poison tasks, so that no harmless task may be blamed."""
-        return not self.fault_step and not self._has(*FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, *RECOVERIES)
+        faults = *FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, *RECOVERIES, *GUEST_FAULTS, *LINK_FAULTS
+        return not self.fault_step and not self._has(*faults)
 
     @property
     def is_connected(self) -> bool:

@@ -54,6 +54,8 @@ class SuccessChecker:
         ended_s = self._ended_s.pop((node, key), None)
         if ended_s is None or world.invariants.has_faults or node.workers.is_remote or key not in world.submits:
             return ""
+        if node.is_guest:  # its outcomes may wait for a connection
+            return ""
         handler = world.submits[key].handler
         if ended_s - self._awaited_s.get(key, -math.inf) < gathering.AWAITED_S:
             for other in world.living():

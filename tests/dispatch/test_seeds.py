@@ -15,6 +15,7 @@ from tests.dispatch import (
     clock_steps,
     debouncing_scenarios,
     dependencies,
+    guest_scenarios,
     key_holders,
     limit_pausing,
     limits,
@@ -35,6 +36,7 @@ CASES = (
     *(f"reason {name}" for name in ("HANDLER_PAUSED", "NAMED_LIMIT", "TENANT_NAMED_LIMIT", "CHECK", "BUSY", "ORDER")),
     *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause", "gathered"),
     *("dependent started", "hook started", "reason AFTER", "cost corrected"),
+    *("run adopted", "welcome lost", "host given up", "guest left", "guest died with runs", "guest survived a loss"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),
 )
@@ -68,6 +70,14 @@ def test_a_node_may_crash_at_every_step(name: str, case: str) -> None:
 @pytest.mark.parametrize("fault", [*scenario.FAULTS, "drain", "restart"])
 def test_every_guarantee_survives_a_fault_before_every_step(fault: str) -> None:
     history = replace(scenario.short("guarantees"), step_fault=fault)
+    results = {step: play(replace(history, fault_step=step)) for step in range(1, play(history).steps + 1)}
+    assert results
+    assert {step: result.why for step, result in results.items() if not result.clean} == {}
+
+
+@pytest.mark.parametrize("fault", ["move", "break_link", "crash", "restart", "crash_guest", "restart_guest"])
+def test_every_guarantee_on_a_guest_survives_a_fault_before_every_step(fault: str) -> None:
+    history = replace(guest_scenarios.short_on_a_guest(), step_fault=fault)
     results = {step: play(replace(history, fault_step=step)) for step in range(1, play(history).steps + 1)}
     assert results
     assert {step: result.why for step, result in results.items() if not result.clean} == {}
@@ -211,8 +221,9 @@ def test_a_task_that_kills_its_node_is_dead_lettered_from_behind_a_backlog(seed:
     assert result.clean, result.why
 
 
-def test_a_seed_determines_its_run() -> None:
-    first, second = play_seed(3), play_seed(3)
+@pytest.mark.parametrize("draw", [options.on_nodes, options.on_guests])
+def test_a_seed_determines_its_run(draw: Callable[[int], scenario.Scenario]) -> None:
+    first, second = play(draw(3)), play(draw(3))
     assert (first.steps, first.checks) == (second.steps, second.checks)
 
 

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from quorate.cluster.node.dispatch.holds import filling
+from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.executor import Answer, Executor, Fault, Outcome, Status, Task, encode_value
 from quorate.executor.engine import owner_commands, owner_thread
 from quorate.executor.handlers.guarantee import checked_handler
@@ -28,6 +30,7 @@ from tests.dispatch.scenario import POISON, SPECIAL
 from tests.dispatch.sites import Moment
 
 if TYPE_CHECKING:
+    from tests.dispatch.guest import Guest
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
@@ -51,21 +54,19 @@ def replace_the_machine(stack: ExitStack, clock: Any) -> None:
         stack.enter_context(patch.object(owner, name, value))
 
 
+def callbacks_of(inbox: FlowInbox) -> dict[str, Any]:
+    callbacks = {"on_outcomes": inbox.ended, "on_done": inbox.done, "on_run_times": inbox.ran}
+    return callbacks | {"on_costs": inbox.corrected, "on_capacity": inbox.wake}
+
+
 class Workers(Executor):
     """Remote workers outlive their node. They finish their calls, as far as the lease allows."""
 
-    def __init__(self, world: World, node: Node, *, is_special: bool) -> None:
-        super().__init__(
-            workers=world.scenario.slots,
-            on_outcomes=node.inbox.ended,
-            on_done=node.inbox.done,
-            on_run_times=node.inbox.ran,
-            on_costs=node.inbox.corrected,
-            on_capacity=node.inbox.wake,
-            gather_gap_s=filling.GATHER_GAP_S,
-        )
+    def __init__(self, world: World, node: Node | Guest, callbacks: dict[str, Any]) -> None:
+        super().__init__(workers=world.scenario.slots, gather_gap_s=filling.GATHER_GAP_S, **callbacks)
         self.world, self.node = world, node
-        self.declared = tuple(each for each in world.handlers.values() if is_special or each.name != SPECIAL)
+        declared = world.handlers.values() if node.has_handlers else ()
+        self.declared = tuple(each for each in declared if node.is_special or each.name != SPECIAL)
         self.is_remote = node.name in world.scenario.remote
         self.supervisor = self._owner.supervisor
         self.supervisor.workers = self
@@ -281,7 +282,9 @@ class Worker(Runner):
             world.after(run_s, partial(self._kill_node, call), self)
         elif first.handler in world.down:
             world.after(OUTAGE_CALL_S, partial(self._end, call, ERROR), self)
-        elif fault := world.invariants.dependencies.replacement(first.key, node.flow.envelope(first.key)):
+        elif fault := world.invariants.dependencies.replacement(
+            first.key, decode_envelope(node.record(first.key).value)
+        ):
             world.after(
                 run_s, partial(self._end, call, Outcome(0, 0, Status.FAILED, error="replaced", fault=fault)), self
             )
@@ -313,7 +316,8 @@ class Worker(Runner):
     def _kill_node(self, call: dict[int, Task]) -> None:
         if any(each is call for each, _ in self._calls):
             self._world.invariants.killed_its_node(next(iter(call.values())).key)
-            self._world.changes.crash(self._workers.node)
+            node = self._workers.node
+            (self._world.guest_changes.crash_guest if node.is_guest else self._world.changes.crash)(node)
             self.kill_as_crash()
 
     def _end(self, call: dict[int, Task], outcome: Outcome | None) -> None:

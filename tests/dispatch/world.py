@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 from heapq import heappop, heappush
 from itertools import count
-from typing import Protocol
+from typing import Any, Protocol
 
 from quorate.cluster.node.dead_letters.dead_search import retry_of_dead
 from quorate.cluster.node.limits.operator_rules import OperatorRules
@@ -30,8 +30,11 @@ from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import DUE
 from quorate.executor.internal_api import pack_keys
+from tests.dispatch.blocking import Blocking
 from tests.dispatch.changes import Changes
 from tests.dispatch.debouncing import Debouncing
+from tests.dispatch.guest import Guest
+from tests.dispatch.guest_changes import GuestChanges
 from tests.dispatch.invariants import Invariants, Violation
 from tests.dispatch.kafka import TOPIC, Kafka
 from tests.dispatch.key_holders import KeyHolder
@@ -49,6 +52,7 @@ END_S = 200.0
 LOOK_S = 0.25
 WAKING_S = 0.3  # how much later than its other threads the flow thread of a paused node may continue
 RESUBMIT_S = 5.0
+EXECUTOR_ACTIONS = ("limit", "crash_worker", "break_workers", "fill_memory")
 
 
 class _Crash(BaseException):
@@ -77,6 +81,8 @@ class World:
         self.down: set[str] = set()  # the handlers whose calls all fail
         self.rules = OperatorRules(paused={BLOCKED, PURGED}, tenants={LIMITED: TENANT_LIMIT})
         self.nodes: dict[str, Node] = {}
+        self.guests: dict[str, Guest] = {}
+        self.blocking, self.guest_changes = Blocking(self), GuestChanges(self)
         self.invariants, self.changes, self.operator = Invariants(self), Changes(self), Operator(self)
         self.kafka, self.ledger, self.restores = Kafka(self), Ledger(self), Restores(self)
         self.debouncing, self.progress = Debouncing(self), Progress(self)
@@ -95,6 +101,10 @@ class World:
 
     def living(self) -> list[Node]:
         return [node for node in self.nodes.values() if node.is_alive]
+
+    def runners(self) -> list[Node | Guest]:
+        """Return the living nodes and guests."""
+        return [each for each in (*self.nodes.values(), *self.guests.values()) if each.is_alive]
 
     def jitter(self, longest_s: float) -> float:
         return longest_s * self.chance.random()
@@ -180,6 +190,8 @@ class World:
         for number in range(scenario.nodes):
             is_voter = number < scenario.nodes - scenario.non_voters
             self.changes.start(f"n{number}", is_voter=is_voter, is_special=number == scenario.nodes - 1)
+        for number in range(scenario.guests):
+            self.guest_changes.start(f"g{number}", is_special=number == scenario.guests - 1)
         for submit in scenario.submits:
             self.add(submit)
         for holder in scenario.key_holders:
@@ -272,19 +284,34 @@ class World:
         self.after(LOOK_S, self._lead)
 
     def _change(self, change: Change) -> None:
-        self._act(change.action, self.nodes[f"n{change.node}"])
+        is_shared = change.action in EXECUTOR_ACTIONS and self.guests
+        if hasattr(self.guest_changes, change.action) or (is_shared and self.chance.random() < 0.6):
+            self._act(change.action, self.guests[f"g{change.node % len(self.guests)}"])
+        else:
+            self._act(change.action, self.nodes[f"n{change.node}"])
 
-    def _act(self, action: str, node: Node) -> None:
-        self.trace(f"{action}: {node.name}")
+    def _act(self, action: str, place: Any) -> None:
+        """Apply an action to the node or the guest that is closest to `place`, which may also be an agent."""
+        if hasattr(self.guest_changes, action):
+            actor, target = self.guest_changes, self._guest_of(place) if isinstance(place, Node) else place.guest
+        else:
+            actor = self.operator if hasattr(self.operator, action) else self.changes
+            target = getattr(place, "guest", place) if action in EXECUTOR_ACTIONS else place.host
+        self.trace(f"{action}: {target.name}")
         self.progress.acted(action)
-        getattr(self.operator if hasattr(self.operator, action) else self.changes, action)(node)
+        self.invariants.guests.acted(action)
+        getattr(actor, action)(target)
+
+    def _guest_of(self, node: Node) -> Guest:
+        guests = list(self.guests.values())
+        return self.chance.choice([guest for guest in guests if guest.host is node] or guests)
 
     def _left(self) -> object:
         """Return what keeps the run from ending, or something false."""
         stored = (key for key, submit in self.submits.items() if submit.last_step != "append")
         unfinished = [key for key in stored if not self.invariants.is_finished(key)]
         lags = [len(each.records) - max(each.committed, each.first) for each in self.kafka.partitions]
-        nodes = {node.name: found for node in self.living() if (found := node.leftovers())}
+        nodes = {node.name: found for node in self.runners() if (found := node.leftovers())}
         parts = {"keys": unfinished, "lags": any(lags) and lags, "tier": list(self.kafka.tier), "nodes": nodes}
         parts["orders"] = list(self.ledger.orders.items())
         parts["bursts"] = self.debouncing.left()

@@ -1,0 +1,56 @@
+"""Checks that the loss of one node or one connection costs a healthy guest none of its work."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from tests.dispatch.scenario import CLUSTER_FAULTS, FAULTS, GUEST_FAULTS, LINK_FAULTS, ONE_WAY_CUTS, RECOVERIES
+
+if TYPE_CHECKING:
+    from tests.dispatch.guest import Guest
+    from tests.dispatch.world import World
+
+SINGLE_LOSSES = (*FAULTS, *ONE_WAY_CUTS, *LINK_FAULTS, "restart")
+APART_S = 20.0  # by then, every fault is over and the guests have moved
+
+
+class GuestChecker:
+    """Guests are *healthy* until one of them has a fault of its own, or two other faults overlap."""
+
+    def __init__(self, world: World, violation: type[Exception]) -> None:
+        self._world, self._violation = world, violation
+        self._are_healthy = world.scenario.nodes > 1 and not world.scenario.loss
+        self._lost_s = -APART_S
+        self._succeeded: set[int] = set()
+
+    def acted(self, action: str) -> None:
+        if action in SINGLE_LOSSES:
+            self._are_healthy &= self._world.now >= self._lost_s + APART_S
+            self._lost_s = self._world.now
+        elif action in (*CLUSTER_FAULTS, *GUEST_FAULTS, *RECOVERIES):
+            self.lose_health()
+
+    def lose_health(self) -> None:
+        self._are_healthy = False
+
+    def succeeded(self, key: int) -> None:
+        self._world.invariants.checks["guest survived a loss"] += self._are_healthy and self._lost_s >= 0
+        self._succeeded.add(key)
+
+    def started_with_claim(self, key: int) -> None:
+        if self._are_healthy and key in self._succeeded:
+            raise self._violation(f"restarted on a healthy guest: key {key} has already succeeded")
+
+    def interrupted(self, guest: Guest, keys: Collection[int]) -> None:
+        world = self._world
+        for key in set(keys).intersection(guest.workers.running) if self._are_healthy else ():
+            is_unwanted = key in world.invariants.cancelled or key in world.ledger.cancels.state.unwanted
+            if not (is_unwanted or world.invariants.is_finished(key)):
+                raise self._violation(f"restarted on a healthy guest: key {key} is interrupted on {guest.name}")
+
+    def gave_up(self, guest: Guest) -> None:
+        """Check a graceful shutdown that has ended without the host's confirmation."""
+        is_calm = self._are_healthy and self._lost_s < 0 and self._world.scenario.lag_s < 0.3
+        if is_calm and guest.session:
+            raise self._violation(f"session not closed: {guest.name} has left without any fault")

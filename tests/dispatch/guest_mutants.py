@@ -1,0 +1,115 @@
+"""The mutants of a guest's move between hosts and of its death, each with the scenario in which it shows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.node.members.workers_table import WorkersTable
+from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.node.workers import agent, hosted_workers
+from quorate.cluster.node.workers.adoption import plan_adoption
+from quorate.cluster.node.workers.loan_router import LoanRouter
+from quorate.cluster.node.workers.worker_flow import WorkerFlow
+from quorate.cluster.worker import session, worker
+from quorate.cluster.worker.held_runs import HeldRuns
+from quorate.cluster.worker.session import WorkerSession
+from tests.dispatch.guest_scenarios import on_one_guest
+from tests.dispatch.mutant import Mutant
+from tests.dispatch.quotas import BANK
+from tests.dispatch.scenario import ONCE, PLAIN, POISON, Change, Scenario, Submit, Trap
+
+_apply, _take_reports, _renew = WorkersTable.apply, HeldRuns.take_reports, WorkerSession._renew
+
+
+def _moving_at(point: str, action: str, run_s: float = 1.0, lag_s: float = 0.01) -> Callable[[int], Scenario]:
+    return lambda seed: on_one_guest(seed, Submit(ONCE, 2.0, run_s), traps=[Trap(point, action)], lag_s=lag_s)
+
+
+def _moving_before_the_mark(seed: int) -> Scenario:
+    """Return an at-most-once task whose host dies when it has the outcome, and has not recorded it."""
+    task = Submit(PLAIN, 0.5, guarantee="at-most-once")
+    return on_one_guest(seed, task, traps=[Trap("after-result", "crash")])
+
+
+def _moving_under_a_limit(seed: int) -> Scenario:
+    tasks = Submit(PLAIN, 0.5, run_s=4.0), Submit(PLAIN, 1.0)
+    return on_one_guest(seed, *tasks, changes=[Change(1.5, "move")], handlers={PLAIN: {"limits": [BANK]}})
+
+
+def _reading_its_lease_late(seed: int) -> Scenario:
+    """Return guests of which one is paused with a renewal on its way, and is cut off as soon as it has read that."""
+    paused_s = 2.0 + seed % 10 / 10
+    changes = [Change(paused_s, "pause_guest"), *(Change(paused_s + at_s, "cut_guest") for at_s in (6.001, 12.0))]
+    tasks = [Submit(PLAIN, 0.5, run_s=20.0, is_stubborn=True)] * 2
+    return on_one_guest(seed, *tasks, guests=2, changes=changes, guest_absences_s=[6.0])
+
+
+def _losing_the_host(seed: int) -> Scenario:
+    return on_one_guest(seed, Submit(ONCE, 0.5, run_s=12.0), traps=[Trap("begun", "pause")], absences_s=[14.0])
+
+
+def _dying(seed: int) -> Scenario:
+    """Return a guest that dies under a task, and more tasks when it has been silent for a while."""
+    tasks = Submit(PLAIN, 0.5, run_s=1.0), *(Submit(PLAIN, 5.0 + n / 2, run_s=4.0, prompt_s=1.0) for n in range(4))
+    return on_one_guest(seed, *tasks, nodes=1, slots=6, traps=[Trap("begun", "crash_guest")])
+
+
+def _poisoned(seed: int) -> Scenario:
+    return on_one_guest(seed, Submit(POISON, 0.5))
+
+
+def _one_task_each(seed: int) -> Scenario:
+    """Return a task for each of three guests on one host, which have one slot each."""
+    tasks = [Submit(PLAIN, 0.5, run_s=5.0, prompt_s=0.4)] * 3
+    return on_one_guest(seed, *tasks, nodes=1, guests=3, slots=1)
+
+
+def _ignore_the_epoch(self: WorkersTable, command: list[Any], context: Any) -> Any:
+    return context.apply(command[-1]) if command[1] == "as" else _apply(self, command, context)
+
+
+def _release_nothing(*arguments: Any) -> Any:
+    return plan_adoption(*arguments)._replace(to_release=[])
+
+
+def _forget_when_reported(self: HeldRuns) -> Any:
+    keys, reports = list(self._unreported), _take_reports(self)
+    self.settled(keys)
+    return reports
+
+
+RESTARTED = "restarted on a healthy guest"
+GUEST_MUTANTS = {
+    "the-old-host-is-not-fenced": Mutant(
+        (WorkersTable, "apply", _ignore_the_epoch), "idle wait", _moving_at("before-claim", "move", lag_s=0.5)
+    ),
+    "unreported-claims-are-not-released": Mutant(
+        (hosted_workers, "plan_adoption", _release_nothing), "idle wait", _moving_at("before-run", "move")
+    ),
+    "a-held-run-is-released": Mutant(
+        (hosted_workers, "plan_adoption", lambda _, *rest: plan_adoption([], *rest)),
+        RESTARTED,
+        _moving_at("begun", "move"),
+    ),
+    "an-outcome-is-forgotten-before-it-is-settled": Mutant(
+        (HeldRuns, "take_reports", _forget_when_reported), RESTARTED, _moving_before_the_mark
+    ),
+    "permits-are-not-taken-over": Mutant(
+        (TaskPermits, "adopt", lambda *_: None), "limit exceeded", _moving_under_a_limit
+    ),
+    "a-lease-counts-from-its-answer": Mutant(
+        (WorkerSession, "_renew", lambda self, _: _renew(self, session.time.monotonic())),
+        "two claimed runs",
+        _reading_its_lease_late,
+    ),
+    "a-guest-stays-with-a-silent-host": Mutant((worker, "PATIENCE", 1.0), RESTARTED, _losing_the_host),
+    "a-silent-guest-gets-tasks": Mutant((agent, "SILENT_BEATS", 99), "started late", _dying),
+    "a-dead-guest-keeps-its-loans": Mutant((WorkerFlow, "_carry_out", FlowThread._carry_out), "idle wait", _dying),
+    "a-host-clears-the-task-that-killed-its-guest": Mutant(
+        (TasksInFlight, "worker_heard", lambda *_: None), "deaths not counted", _poisoned
+    ),
+    "an-offer-is-not-passed-on": Mutant((LoanRouter, "pass_on", lambda *_: None), "started late", _one_task_each),
+}
