@@ -10,7 +10,7 @@ kafka:
   secrets: [] # names of Secrets, each mounted in the voters at /etc/quorate/kafka/NAME
   properties: {} # client properties, such as sasl.password.file: /etc/quorate/kafka/NAME/password
 
-# How long running tasks may continue when a worker or its voter stops.
+# How long running tasks may continue when the worker or voter that runs them stops.
 graceSeconds: 60
 resultTtlSeconds: 86400
 
@@ -33,6 +33,9 @@ workers: {}
 #    image: registry.example/shop:1       # required
 #    handlers: [shop]                     # or celeryApp: shop, with celeryQueues: [celery, gpu]
 #    replicas: 3
+#    # api: the API's addresses and a token file with the role `worker`; the group and the voters need 0.7 or later.
+#    # workers-listen, the default: the workers' port and its token, which images before 0.7 can use too.
+#    connect: api
 #    resources: {limits: {cpu: 2, memory: 2Gi}}
 #    args: [--slots=8, --worker-memory-mb=400]
 #    annotations: {}                      # of the pods
@@ -49,7 +52,7 @@ tls:
   secret: "" # with ca.crt, tls.crt and tls.key
   issuerRef: {} # of cert-manager, such as {name: shop-ca, kind: Issuer}
 tokens:
-  secret: "" # with operate, submit, read, workers and tokens
+  secret: "" # with operate, submit, read, workers and tokens, and with worker if a group has `connect: api`
 
 backup:
   claim: "" # an existing PersistentVolumeClaim; enables backups

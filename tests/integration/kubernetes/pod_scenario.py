@@ -19,6 +19,7 @@ from quorate import Client, Unavailable
 from quorate.cluster.local.dev_broker import START_S, DevBroker
 from quorate.outbox import Outbox
 from tests.integration.kubernetes.control_plane import ROOT, ControlPlane, commands_of
+from tests.integration.kubernetes.effects import EFFECT_HANDLERS, Effects
 from tests.integration.kubernetes.kubelet import DOMAIN, Kubelet, in_background, steps
 from tests.integration.kubernetes.sandbox import GATEWAY_6
 from tests.integration.machines.machines import BROKER, GATEWAY, create_network, run
@@ -65,12 +66,13 @@ class Release:
         self.folder, dns = folder, {f"kafka.{DOMAIN}": GATEWAY}
         create_network(folder, dns, f"search {DOMAIN} svc.cluster.local cluster.local\noptions ndots:5\n")
         run(f"ip addr add {GATEWAY_6}/64 dev switch nodad")
+        self.effects = Effects()
         images = {f"{IMAGE}:{tag}": folder / f"image-{tag}" for tag in "12"}
         for name, image in images.items():
             image.mkdir()
             added = "@handler\ndef added(): ...\n" if name[-1] == "2" else ""
             (image / "shop.py").write_text(
-                (ROOT / "examples/deploy/shop.py").read_text() + HANDLERS.format(tag=name[-1]) + added
+                (ROOT / "examples/deploy/shop.py").read_text() + HANDLERS.format(tag=name[-1]) + EFFECT_HANDLERS + added
             )
         with ThreadPoolExecutor() as pool:
             self.broker = DevBroker(folder / "broker", port=9090, properties=BROKER)
@@ -92,7 +94,8 @@ class Release:
         """Return a client like an application's, with the settings that a worker's handlers have."""
         sandbox = self.kubelet.sandbox(next(iter(self.kube.pods("worker"))))
         settings, ca = sandbox.environment, self.folder / sandbox.link / "tls/ca.crt"
-        return Client(settings["QUORATE_API"], token=settings["QUORATE_TOKEN"], ca=ca)
+        token = (self.folder / sandbox.link / "worker-token/token").read_text()
+        return Client(settings["QUORATE_API"], token=token, ca=ca)
 
     def uids(self):
         """Return the identities of the voters' pods that are not being deleted."""
@@ -116,10 +119,14 @@ class Release:
 
 
 class Load:
-    """An application that submits all the time, and a check that two voters are always ready."""
+    """An application that submits all the time, and a check that two voters are always ready.
+
+    Every fifth task is followed by one that fails twice, fails permanently, or fails after its exactly-once effect.
+    """
 
     def __init__(self, release):
         self.client, self.handles = release.client(), []
+        self._keys = {"flaky": [], "doomed": [], "charge": []}
         self._release, self._is_stopping, self._has_stopped = release, threading.Event(), threading.Event()
         in_background(self._submit)
 
@@ -127,6 +134,8 @@ class Load:
         while not self._is_stopping.wait(SUBMIT_EVERY_S):
             self.handles.append(self.client.submit("add", len(self.handles), 1))
             if len(self.handles) % 5 == 0:
+                handler = min(self._keys, key=lambda name: len(self._keys[name]))
+                self._keys[handler].append(self.client.submit(handler).key)
                 ready = [name for name, pod in self._release.kube.pods("voter").items() if is_ready(pod)]
                 assert len(ready) >= 2, f"only {ready} are ready"
         self._has_stopped.set()
@@ -136,6 +145,22 @@ class Load:
         assert self._has_stopped.wait(60)
         until_finished(self.client, [handle.key for handle in self.handles])
         assert [handle.result() for handle in self.handles] == [number + 1 for number in range(len(self.handles))]
+        for handler, state in (("flaky", "done"), ("doomed", "dead"), ("charge", "done")):
+            until_finished(self.client, self._keys[handler])
+            assert {status.state.value for status in self.client.statuses(self._keys[handler])} == {state}, handler
+        assert {self._release.effects.of(key).count("effect") for key in self._keys["charge"]} == {1}
+
+
+@contextmanager
+def running_long_tasks(release, client):
+    """Keep tasks running on the workers throughout the block, and check that each starts and finishes once."""
+    effects, handles = release.effects, [client.submit(name) for name in ("long", "long_charge") * 3]
+    until(lambda: all(effects.of(handle.key) for handle in handles), "the long tasks are running")
+    yield
+    assert {client.status(handle.key).state.value for handle in handles} == {"running"}
+    effects.release()
+    assert [handle.result(60) for handle in handles] == ["finished"] * len(handles)
+    assert [effects.of(handle.key) for handle in handles] == [["run", "effect"]] * len(handles)
 
 
 @contextmanager
@@ -180,7 +205,9 @@ def install(release):
 
 
 def use_the_cli_and_the_web_ui(release):
-    assert "3 of 3 nodes are ready" in release.run("kubectl exec quorate-1 -- quorate status")
+    status = release.run("kubectl exec quorate-1 -- quorate status")
+    assert "3 of 3 nodes are ready" in status
+    assert "3 of 3 workers are ready" in status
     sandbox = release.kubelet.sandbox("quorate-0")
     # `kubectl port-forward` connects from inside the pod's network namespace.
     curl = f"nsenter --net=/run/netns/{sandbox.link} curl --noproxy * --silent --fail http://localhost:7010".split()
@@ -222,8 +249,10 @@ def upgrade_while_a_machine_is_down(release, client):
     )
     assert client.submit("version").result() == "2"
     assert release.uids() == {name: before[name] for name in healthy}
-    release.kubelet.restore_power(pods[lost]["spec"]["nodeName"])
-    release.await_ready("voter", 3, "2")
+    with running_long_tasks(release, client):
+        release.kubelet.restore_power(pods[lost]["spec"]["nodeName"])
+        release.await_ready("voter", 3, "2")
+        assert not set(release.uids().values()) & set(before.values())
 
 
 def upgrade_to_a_broken_image_and_back(release, client):

@@ -1,5 +1,6 @@
 """What the Helm chart renders for given values."""
 
+import base64
 import json
 import re
 import shutil
@@ -12,6 +13,7 @@ import yaml
 from examples.deploy.generate import FOLDER, generated_files
 from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, reverted_settings, wanted_settings
 from quorate.cluster.node.results.result_index import slack_s
+from quorate.cluster.values.configuration.api_roles import Role, read_callers
 from quorate.cluster.values.log.topics import all_groups, all_topics, owner_topic, partitions_of
 from quorate.executor.scheduling.capacity.pressure import MEMORY_SHARE_MAX
 from tests.unit.cluster.web.test_metrics import assert_query_result, queue_series
@@ -58,14 +60,44 @@ def test_no_change_of_the_workers_touches_the_voters_or_the_updater():
         assert before[name] == without[name] == changed[name]
 
 
-def test_workers_get_neither_the_voters_key_nor_the_operate_token_nor_a_service_account():
-    pod = pod_of(render(EXAMPLE)["Deployment", "quorate-workers-shop"])
-    assert [item["key"] for volume in pod["volumes"] if "secret" in volume for item in volume["secret"]["items"]] == [
-        "ca.crt"
-    ]
+def secrets_of(pod):
+    """Return the keys of Secrets that a pod gets as files, and those that it gets as variables."""
+    files = {item["key"] for volume in pod["volumes"] if "secret" in volume for item in volume["secret"]["items"]}
     sources = [variable.get("valueFrom", {}) for variable in pod["containers"][0]["env"]]
-    assert {source["secretKeyRef"]["key"] for source in sources if "secretKeyRef" in source} == {"submit", "workers"}
+    return files, {source["secretKeyRef"]["key"] for source in sources if "secretKeyRef" in source}
+
+
+def tokens_of(resources):
+    """Return the keys of the generated Secret, and the role of each token in the voters' file."""
+    data = {key: base64.b64decode(text).decode() for key, text in resources["Secret", "quorate-tokens"]["data"].items()}
+    return data, {caller.token: caller.role for caller in read_callers(data["tokens"], "tokens")}
+
+
+def test_workers_get_the_api_addresses_and_one_token_file_with_the_worker_role():
+    resources = render(EXAMPLE, "--set", "workers.mail.image=mail,workers.mail.celeryApp=mail,workers.mail.connect=api")
+    workers = resources["Deployment", "quorate-workers-shop"]
+    pod, options = pod_of(workers), options_of(workers)
+    assert secrets_of(pod) == ({"ca.crt", "worker"}, set())
     assert pod["automountServiceAccountToken"] is False
+    assert options["--api"].endswith(":7001")
+    assert "--node" not in options
+    mounts = pod["containers"][0]["volumeMounts"]
+    assert not any("subPath" in mount for mount in mounts)  # Kubernetes would not update such a file
+    data, roles = tokens_of(resources)
+    assert [roles[data[key]] for key in ("read", "submit", "worker", "operate")] == sorted(roles.values())
+    assert roles[data["worker"]] is Role.WORKER
+
+
+def test_values_without_connect_need_nothing_that_images_and_secrets_before_0_7_lack():
+    resources = render(EXAMPLE, "--set", "workers.shop.connect=null")
+    workers = resources["Deployment", "quorate-workers-shop"]
+    assert secrets_of(pod_of(workers)) == ({"ca.crt"}, {"submit", "workers"})
+    assert options_of(workers)["--node"].endswith(":7003")
+    assert "--api" not in options_of(workers)
+    data, roles = tokens_of(resources)
+    assert set(data) == {"operate", "submit", "read", "workers", "tokens"}
+    assert Role.WORKER not in roles.values()
+    assert resources["StatefulSet", "quorate"] == render(EXAMPLE)["StatefulSet", "quorate"]
 
 
 def test_a_group_extends_the_lists_of_its_own_pod_only():
@@ -147,6 +179,7 @@ def test_strimzi_has_no_setting_to_revert_and_grants_access_to_everything(voters
         ("kafka.brokers={kafka://k:9092}", "brokers"),
         ("workers.mail.handlers={mail}", "image"),
         ("workers.mail.image=mail", "handlers"),
+        ("workers.shop.connect=node", "connect"),
         ("workers.Mail.image=mail,workers.Mail.celeryApp=mail", "Mail"),
         (
             "workers.shop.autoscaling.max=3,workers.shop.autoscaling.handlers=a,workers.shop.autoscaling.prometheus=p",

@@ -7,7 +7,9 @@
 - {name: QUORATE_API, value: {{ include "quorate.addresses" (list (first .) 7001) | quote }}}
 - {name: XDG_CACHE_HOME, value: /tmp/cache} # the home directory is read-only
 - {name: QUORATE_CA, value: /etc/quorate/tls/ca.crt}
+{{- if last . }}
 - {name: QUORATE_TOKEN, valueFrom: {secretKeyRef: {name: {{ include "quorate.tokensSecret" (first .) | quote }}, key: {{ last . }}}}}
+{{- end }}
 {{- end }}
 
 {{- define "quorate.probes" -}}
@@ -59,7 +61,7 @@ The items of a list are appended, and replace those with the same name. The keys
 
 {{/*
 The spec of a pod with one container, with the fields that all pods share. Takes a dict:
-  root, role   the chart's context, and the role of the pod's token
+  root, role   the chart's context, and the role of the token in QUORATE_TOKEN, or "" for none
   own          YAML with the component's `pod` and `container` fields
   user         the user's values for the component, if any
   hasKey       whether the pod gets the voters' certificate and key, and not only the CA's certificate

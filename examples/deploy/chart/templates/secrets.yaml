@@ -43,16 +43,23 @@ metadata:
   name: {{ include "quorate.tokensSecret" . }}
   labels: {{ $labels }}
 data:
-  {{- with (lookup "v1" "Secret" .Release.Namespace (include "quorate.tokensSecret" .)).data }}
-  {{- toYaml . | nindent 2 }}
-  {{- else }}
-  {{- $file := "" }}
-  {{- range list "operate" "submit" "read" }}
+  {{- $data := (lookup "v1" "Secret" .Release.Namespace (include "quorate.tokensSecret" .)).data | default dict }}
+  {{- $roles := list }}
+  {{- if not $data }}
+  {{- $roles = list "operate" "submit" "read" }}
+  {{- $_ := set $data "workers" (randAlphaNum 43 | b64enc) }}
+  {{- end }}
+  {{- /* A voter before 0.7 does not start with the role `worker` in its file, so add it only when a group needs it. */}}
+  {{- range .Values.workers }}
+  {{- if and (eq (get (. | default dict) "connect") "api") (not (hasKey $data "worker")) }}
+  {{- $roles = append $roles "worker" | uniq }}
+  {{- end }}
+  {{- end }}
+  {{- range $role := $roles }}
   {{- $token := randAlphaNum 43 }}
-  {{- $file = printf "%s%s %s %s\n" $file . . $token }}
-  {{ . }}: {{ b64enc $token }}
+  {{- $lines := list (get $data "tokens" | b64dec | trim) (printf "%s %s %s\n" $role $role $token) }}
+  {{- $_ := set $data "tokens" (compact $lines | join "\n" | b64enc) }}
+  {{- $_ := set $data $role (b64enc $token) }}
   {{- end }}
-  tokens: {{ b64enc $file }}
-  workers: {{ randAlphaNum 43 | b64enc }}
-  {{- end }}
+  {{- toYaml $data | nindent 2 }}
 {{- end }}

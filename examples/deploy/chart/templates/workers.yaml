@@ -1,6 +1,12 @@
 {{/* Takes a dict with the chart's context, and the group's values and labels. */}}
 {{- define "quorate.worker" -}}
+{{- $usesApi := eq (.group.connect | default "") "api" -}}
 pod:
+  {{- if $usesApi }}
+  volumes:
+    - name: worker-token
+      secret: {secretName: {{ include "quorate.tokensSecret" .root | quote }}, items: [{key: worker, path: token}]}
+  {{- end }}
   terminationGracePeriodSeconds: {{ add .root.Values.graceSeconds 15 }}
   topologySpreadConstraints:
     {{- range list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
@@ -12,14 +18,26 @@ container:
   command: [quorate, worker]
   args:
     - --name=$(POD)
+    {{- if $usesApi }}
+    - --api={{ include "quorate.addresses" (list .root 7001) }}
+    {{- else }}
     - --node={{ include "quorate.addresses" (list .root 7003) }}
     - --spread
+    {{- end }}
     - --ca=/etc/quorate/tls/ca.crt
     - "--probes=[::]:7010"
     - --grace-s={{ int .root.Values.graceSeconds }}
     {{- include "quorate.handlerArgs" .group | nindent 4 }}
+  {{- if $usesApi }}
+  volumeMounts:
+    - {name: worker-token, mountPath: /etc/quorate/worker, readOnly: true}
+  {{- end }}
   env:
+    {{- if $usesApi }}
+    - {name: QUORATE_TOKEN_FILE, value: /etc/quorate/worker/token}
+    {{- else }}
     - {name: QUORATE_WORKERS_TOKEN, valueFrom: {secretKeyRef: {name: {{ include "quorate.tokensSecret" .root | quote }}, key: workers}}}
+    {{- end }}
     {{- if .group.celeryApp }}
     - {name: CELERY_BROKER_URL, value: "quorate://"}
     {{- end }}
@@ -49,7 +67,7 @@ spec:
       annotations: {{ toJson . }}
       {{- end }}
     spec:
-      {{- include "quorate.podSpec" (dict "root" $ "role" "submit" "own" $own "user" $group) | nindent 6 }}
+      {{- include "quorate.podSpec" (dict "root" $ "role" (ternary "" "submit" (eq ($group.connect | default "") "api")) "own" $own "user" $group) | nindent 6 }}
 {{- with $group.autoscaling }}
 {{- $cluster := printf "job=%q, namespace=%q" (include "quorate.job" $) $.Release.Namespace }}
 {{- $series := printf "{%s, handler=~%q}" $cluster .handlers }}
