@@ -53,6 +53,7 @@ navigation = {
             "operate/production-checklist",
             "operate/sizing",
             "operate/nodes",
+            "operate/workers",
             "operate/deployment",
             "operate/kubernetes",
             "operate/membership",
