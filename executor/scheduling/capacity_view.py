@@ -17,6 +17,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Hashable, Mapping
 from functools import lru_cache
+from typing import cast
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.scheduling.backlog import SchedulerBacklog
@@ -205,14 +206,18 @@ class CapacityView:
         cap_free = UNLIMITED if self._cap is None else self._cap.free()
         for (handler, kind), waiting_outside in self.expected.items():
             queue, pool = backlog.locate(handler, self._labels.queue_kind(handler, kind))
-            if queue is None or pool is None:
-                continue
-            usage = backlog.usage_by_handler[handler]
-            tokens = UNLIMITED if usage.rate is None else int(usage.tokens)
+            if queue is None or pool is None:  # none has run recently, and one is enough to create the queue
+                profile = self.profile(handler, kind)
+                pool, lane = cast("Pool", profile.pool), profile.lane
+                is_held = profile.blocker or any(not each.limit for _, each in profile.limits)
+                allowed = 0 if is_held or backlog.rates.get(handler) == 0 else 1
+            else:
+                usage, lane = backlog.usage_by_handler[handler], queue.lane
+                allowed = min(usage.free(queue), UNLIMITED if usage.rate is None else int(usage.tokens))
             # This many of the tasks could start now, as far as their concurrency and rate limits are concerned.
-            runnable = min(waiting_outside, usage.free(queue), backlog.lane_free(queue.lane), tokens, cap_free)
+            runnable = min(waiting_outside, allowed, backlog.lane_free(lane), cap_free)
             if runnable > 0:
-                outside = pool.outside.setdefault(queue.lane, OutsideBacklog())
+                outside = pool.outside.setdefault(lane, OutsideBacklog())
                 outside.runnable += runnable
                 outside.work_s += waiting_outside * (self._labels.mean_s(handler, kind) or MEAN_UNKNOWN_S)
 

@@ -221,6 +221,16 @@ def test_a_pool_grows_for_tasks_outside_unless_their_limit_is_reached(limit: int
     assert (desk.core.pools[PLAIN, Form.THREADS].slots > 8) is grows
 
 
+@pytest.mark.parametrize(("limits", "grows"), [(Limits(), True), (Limits(handlers={"rare": 0}), False)])
+def test_a_full_pool_grows_for_a_handler_that_has_not_run_yet(limits: Limits, grows: bool) -> None:
+    desk = desk_of(THREAD, replace(THREAD, name="rare"))
+    tune(desk, limits)
+    desk.offer("thread", 7)
+    desk.core.view.expected = {("rare", ""): 1}
+    desk.turn(1.0)
+    assert (desk.core.pools[PLAIN, Form.THREADS].slots > 8) is grows
+
+
 def test_queued_tasks_are_returned_after_a_pause_except_checks_and_functions() -> None:
     desk = desk_of(NEW)
     tune(desk, Limits(paused_lanes=frozenset({Lane.CPU_SHORT})))
