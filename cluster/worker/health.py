@@ -8,6 +8,7 @@ from quorate.cluster.values.workers.protocol import TEXT_CHARACTERS_MAX, Handler
 from quorate.executor import Executor, HandlerRuns, HandlerStatistics, Lane, SourceState, SourceStatistics
 from quorate.executor.internal_api import Histogram
 
+STARTING = "it is starting"
 BLOCKED_S = 3.0  # after a task was handed back, its handler gets no others for this long
 UNREADY_S = 60.0  # and the worker is not ready for this long, unless one of them succeeds
 HANDLERS_MAX = 2000  # in one status; the others follow in the next
@@ -42,6 +43,8 @@ class HandedBack:
 def source_problem(sources: Iterable[SourceStatistics]) -> str:
     """Return why some handlers cannot run, or ""."""
     for each in sources:
+        if each.is_loading and not each.start_errors:
+            return STARTING
         if each.state is SourceState.FAILED:
             return f"it cannot load {each.source.name}: {each.why}"
         if each.start_errors:

@@ -24,6 +24,7 @@ from quorate.executor import Executor, ExecutorFull, ExecutorStopped, Outcome, P
 
 LEASE_MARGIN_S = 2.0  # as on a node: the time before the lease ends in which to interrupt runs and then kill them
 KILL_AFTER_S = 1.0
+BEATS_MAX = 50  # an older one would give a lease that has ended
 LOOK_S = 0.1  # under a backlog, the room is examined this often, because the executor does not report every change
 CLOCK_ERROR_MS = 1000  # a smaller difference to the host's wall clock is taken for the delay of the message
 
@@ -51,7 +52,7 @@ class WorkerSession:
         self.handed_back = HandedBack()
         self._leased_until_s = -math.inf
         self._rooms = Rooms()
-        self._beats: deque[tuple[int, float]] = deque(maxlen=protocol.BEATS_PER_LEASE)  # with the time of each
+        self._beats: deque[tuple[int, float]] = deque(maxlen=BEATS_MAX)  # with the time of each
         self._unsent: list[FromWorker] = []
         self._run_s: dict[int, float] = {}
         self._has_backlog = self._is_room_due = False

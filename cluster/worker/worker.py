@@ -23,7 +23,7 @@ from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.manifest import Manifest, encode_manifest
 from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, FromWorker, encode_frames
 from quorate.cluster.watched_thread import WatchedThread
-from quorate.cluster.worker.health import Statuses, source_problem
+from quorate.cluster.worker.health import STARTING, Statuses, source_problem
 from quorate.cluster.worker.session import WorkerSession
 from quorate.executor import Executor, ExecutorError
 from quorate.executor.internal_api import Access, NodeList
@@ -33,7 +33,7 @@ RECONNECT_S = (0.05, 2.0)  # bounds of the exponential backoff, before jitter
 URGENT_RECONNECT_S = 0.25  # the upper bound while running tasks depend on the lease
 PATIENCE = 0.35  # the share of a lease after which a host that has not renewed it is given up
 ATTACH_S = 15.0  # how long a host has to answer a worker that has no lease to lose
-FIRST_BEAT_S = 0.5  # the interval of `beats` until the length of a lease is known
+STARTING_BEAT_S = 0.25  # the interval of `beats` until the worker has attached and its processes have started
 GOODBYE_S = 5.0  # how long a stopping worker waits for its last outcomes to be recorded
 DIAGNOSIS_S = 1.0
 REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT)
@@ -85,7 +85,7 @@ class Worker:
         self._statuses, self._status_lock = Statuses(self._executor), threading.Lock()
         self._secret, self._epoch = secrets.token_bytes(32), 0
         self._connection: _Connection | None = None
-        self._why_detached, self._problem = "it is starting", ""
+        self._why_detached, self._problem = STARTING, ""
         self._is_stopping = self._has_stopped_executor = self._has_left = False
         self._beat_now = threading.Event()
         self._connecting = WatchedThread("connection", self._connect_until_left, self._fail, self._hang_up, 0.0)
@@ -163,7 +163,9 @@ class Worker:
                 connection.opened_s, session.renewed_s
             ) + patience_s:
                 self._hang_up(f"it has not renewed the worker's lease for {patience_s:g} s")
-            self._beat_now.wait(min(session.lease_s / BEATS_PER_LEASE or FIRST_BEAT_S, session.watch_lease()))
+            is_starting = self._problem == STARTING or not session.number
+            beat_s = STARTING_BEAT_S if is_starting else session.lease_s / BEATS_PER_LEASE
+            self._beat_now.wait(min(beat_s, session.watch_lease()))
 
     def _examine_executor(self) -> None:
         if self._executor.failure is not None:
