@@ -380,7 +380,7 @@ class TaskLife:
         self._apply(Tick, [key for key in due if self.state(key) in self._transitions[Tick]], repeat(None))
 
     def _probation_is_over(self, task: LiveTask, _: None) -> None:
-        self._unproven[task.key] = task.attempt, task.due
+        self._unproven[task.key] = task.attempt, self._store.now if task.due is None else task.due
         self._clear_survivors()
 
     def _clear_survivors(self) -> None:
