@@ -97,7 +97,7 @@ def _fault_table(result: RunResult) -> str:
 
 
 class _Chart:
-    """The SVG timeline: a row of fault bars for each node and for the broker, above a plot of task latencies."""
+    """The SVG timeline: rows of fault bars for the nodes, the broker and affected workers, above the task latencies."""
 
     def __init__(self, result: RunResult) -> None:
         self._result = result
@@ -110,6 +110,7 @@ class _Chart:
         self._length_s = max([1.0, *(end - self._start_s for end in ends)])
         self._width = min(WIDTH_MAX, max(WIDTH_MIN, PIXELS_PER_S * self._length_s))
         self._rows = [*(f"node{index + 1}" for index in range(result.run_config.nodes)), BROKER]
+        self._rows += sorted({name for fault in history.faults for name in fault.names}.difference(self._rows))
         self._top = ROW * len(self._rows) + 10  # the top edge of the latency plot
         self._bottom = self._top + PLOT
 

@@ -40,7 +40,6 @@ from quorate.cluster.chaos.load.callers import Callers
 from quorate.cluster.chaos.load.dead_retries import DeadRetries
 from quorate.cluster.chaos.load.limits_and_schedule import add_limits_and_schedule
 from quorate.cluster.chaos.load.orders import Orders
-from quorate.cluster.chaos.load.remote_workers import RemoteWorkers
 from quorate.cluster.chaos.load.submitter import Submitter
 from quorate.cluster.chaos.load.workload import (
     BACKLOG_TASKS,
@@ -69,6 +68,7 @@ INHERITED_VARIABLES = ("QUORATE_CACHE",)  # the exceptions
 
 # Values of `InjectedFault.kind` for events that are recorded like faults, but were not injected.
 UNEXPECTED_EXIT = "a node ended by itself"
+UNEXPECTED_WORKER_EXIT = "a remote worker ended by itself"
 NO_FAULT = "maintenance alone"  # the accompanying fault was skipped
 
 Progress = Callable[[str], None]
@@ -203,7 +203,6 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     modules = [HANDLERS, *([run_config.module] if run_config.module else [])]
     names = [f"node{number + 1}" for number in range(run_config.nodes)]
     machines = SimulatedMachines(folder / "machines", names)  # simulates clock and disk faults in each node's processes
-    remote_workers = RemoteWorkers(names, folder)
     workers = run_config.settings.workers or 1
     special_node = names[-1]  # the only node with the handler `chaos_special`
     submit_ports = dict(zip(names, free_ports(len(names)), strict=True))  # fixed, so that they can have proxies
@@ -221,7 +220,6 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
         kafka_by_node=[",".join(addresses) for addresses in kafka],
         environment=lambda name: {
             **machines.environment(name),
-            **remote_workers.environment(name),
             **environment_of(run_config.settings),
             "QUORATE_SUBMIT_PORT": str(submit_ports[name]),
             SPECIAL_VARIABLE: "1" if name == special_node else "",
@@ -233,7 +231,6 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
     network = cleanup.enter_context(Network(peers, dict(zip(peers, kafka, strict=True)), apis))
     cleanup.callback(brokers.stop)
     brokers.start()
-    cleanup.callback(remote_workers.close)
     cleanup.callback(cluster.down)
     cluster.up()
     orders = Orders(",".join(node["api"] for node in nodes), folder, effects)
@@ -242,8 +239,10 @@ def _start_cluster(run_config: RunConfig, folder: Path, effects: Path, cleanup: 
         cluster, brokers, network, machines, orders, run_config.settings.grace_s, environment_of(run_config.settings)
     )
     cleanup.callback(sandbox.close)
+    cleanup.callback(sandbox.remote_workers.close)
+    sandbox.remote_workers.start()
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
-        remote_workers.start(client)
+        sandbox.remote_workers.await_sessions(client)
     return sandbox
 
 
@@ -262,7 +261,11 @@ def _inject_faults(
         if submitter.refused:  # a submit was permanently refused, so the load has stopped
             break
         faults += _unexpected_exits(sandbox)
-        names = _target_nodes(planned, kinds[planned.kind], sandbox)
+        try:
+            names = _target_nodes(planned, kinds[planned.kind], sandbox)
+        except TargetUnavailable as error:
+            progress(f"{time.monotonic() - began:7.1f} s  {planned.kind}: fault skipped: {error}")
+            continue
         duration = f" for {planned.lasts_s:.1f} s" if planned.lasts_s else ""
         targets = f" ({', '.join(names)})" if names else ""
         meanwhile = f", while {planned.maintenance}" if planned.maintenance else ""
@@ -282,12 +285,19 @@ def _inject_faults(
 
 
 def _unexpected_exits(sandbox: Sandbox) -> list[InjectedFault]:
-    """Restart the nodes that are down between two faults, and report those whose exit no fault explains."""
+    """Restart the nodes and workers that are down between two faults, and report the exits that no fault explains."""
     exited, now_s = sandbox.exited_nodes(), time.time()
     expected = [name for name in exited if sandbox.is_exit_expected(name)]
     sandbox.start(list(exited))
     event = partial(InjectedFault, kind=UNEXPECTED_EXIT, began_s=now_s, ended_s=now_s)
-    return [
+    workers = sandbox.remote_workers
+    of_workers = [
+        event(kind=UNEXPECTED_WORKER_EXIT, names=(name,), trouble=f"unexpected exit; log: {workers.log_tail()}")
+        for name in workers.exited()
+    ]
+    if of_workers:
+        workers.start()
+    return of_workers + [
         event(names=(name,), trouble=f"unexpected exit; last log line: {last_line}")
         for name, last_line in exited.items()
         if name not in expected
@@ -295,7 +305,11 @@ def _unexpected_exits(sandbox: Sandbox) -> list[InjectedFault]:
 
 
 def _target_nodes(planned: PlannedFault, kind: Fault, sandbox: Sandbox) -> tuple[str, ...]:
-    """Return the names of the nodes to disturb: the current leader if the fault targets it, or the planned ones."""
+    """Return the names of the planned nodes, or of the node or worker that has the target's role now."""
+    if kind.target in (Target.REMOTE_WORKER, Target.HOST):
+        if (worker := sandbox.busiest_remote_worker()) is None:
+            raise TargetUnavailable("no remote worker is running a task")
+        return (worker.node if kind.target is Target.HOST else worker.name,)
     leader = sandbox.leader() if kind.target is Target.LEADER else None
     return (leader,) if leader else tuple(sandbox.names[index] for index in planned.places)
 

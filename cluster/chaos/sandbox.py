@@ -21,15 +21,16 @@ import psutil
 
 from quorate.cluster.chaos.brokers import Brokers
 from quorate.cluster.chaos.injection.machines import SimulatedMachines
-from quorate.cluster.chaos.injection.network import Network
+from quorate.cluster.chaos.injection.network import Network, proxy_address
 from quorate.cluster.chaos.load.orders import Orders
+from quorate.cluster.chaos.load.remote_workers import RemoteWorkers
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
 from quorate.cluster.local.cluster_file import last_log_line, node_named, process_of, read_state
 from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.processes import children_of, send_signal
 from quorate.cluster.values.errors import QuorateError, Unavailable
-from quorate.cluster.values.views import NodeView
+from quorate.cluster.values.views import NodeView, WorkerView
 
 LEADER_WITHIN_S = 3.0  # short, so that a cluster without a leader does not delay a fault for long
 WORKER_WITHIN_S = 10.0  # the node may have just started
@@ -54,6 +55,7 @@ class Sandbox:
         prefix: The prefix of the topic names.
         peers: The Raft address of each node, by name.
         addresses: The nodes' API addresses, separated by commas.
+        remote_workers: The processes of `quorate worker`, which reach the nodes through `network`.
     """
 
     def __init__(
@@ -81,6 +83,7 @@ class Sandbox:
         self.names = tuple(str(node["name"]) for node in nodes)
         self.peers = {str(node["name"]): str(node["peer"]) for node in nodes}
         self.addresses = ",".join(node["api"] for node in nodes)
+        self.remote_workers = RemoteWorkers([proxy_address(node["api"]) for node in nodes], cluster.directory)
         # The limits to restore: the process, the resource, and its previous soft and hard limit.
         self._limited: list[tuple[psutil.Process, int, tuple[int, int]]] = []
         self._expected_exits: dict[str, int] = {}  # by node name: the ID of a process that a fault may cause to exit
@@ -105,6 +108,9 @@ class Sandbox:
             if leaders := [view for view in self.views() if view.is_leader]:
                 return max(leaders, key=lambda view: view.term).name
         return None
+
+    def busiest_remote_worker(self) -> WorkerView | None:
+        return self.remote_workers.busiest(self._client)
 
     def await_ready(self, deadline: float) -> list[str]:
         """Wait until all nodes are ready or the monotonic `deadline` passes. Return the unready ones with reasons."""

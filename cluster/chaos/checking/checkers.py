@@ -124,6 +124,7 @@ def find_duplicate_batched_effects(history: History) -> Iterable[Violation]:
 
 
 def find_duplicate_remote_effects(history: History) -> Iterable[Violation]:
+    """Find overlapping claimed runs on remote workers, in the same way as `find_duplicate_slow_effects`."""
     return _duplicate_effects(history, TaskType.REMOTE)
 
 

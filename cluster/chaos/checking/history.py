@@ -40,7 +40,7 @@ class TaskType(enum.Enum):
     BACKLOGGED = "backlogged"  # exactly-once, and rate-limited so that thousands wait until the faults are over
     SPECIAL = "special"  # exactly-once, with a handler that only one node has, so the others pass these tasks to it
     BATCHED = "batched"  # exactly-once, with a batch handler whose calls sometimes fail after their effects
-    REMOTE = "remote"  # exactly-once, on remote workers, which outlive their node
+    REMOTE = "remote"  # exactly-once, on remote workers, which have their own sessions
     # Exactly-once, with the default policy for poison tasks. Some fail permanently, and an operator retries them.
     RETRIED = "retried"
     ORDER_KEY = "sequenced"  # with one of a few order keys; tasks that share one run in submit order
@@ -102,7 +102,7 @@ class InjectedFault:
 
     Attributes:
         kind: The name of the fault.
-        names: The affected nodes.
+        names: The affected nodes, or the affected remote worker.
         trouble: What went wrong while injecting or ending the fault.
         clock_off_s: The maximum clock error that the fault caused.
         may_lose: Whether it may lose acknowledged tasks, as a broker failover does with `--acks 1`.

@@ -13,6 +13,8 @@ from quorate.cluster.chaos.injection.deployment_faults import LimitBroker, Silen
 from quorate.cluster.chaos.injection.disk_faults import CorruptDisk, DegradeDisk, RefuseWrites, WipeDisk
 from quorate.cluster.chaos.injection.faults import (
     DELAYED,
+    DOWN_S,
+    FROZEN_S,
     INSTANT,
     LOSSY,
     THROTTLED,
@@ -34,6 +36,7 @@ from quorate.cluster.chaos.injection.faults import (
 from quorate.cluster.chaos.injection.network import Direction
 from quorate.cluster.chaos.injection.plan import Target
 from quorate.cluster.chaos.injection.silent_peers import SilenceBroker, SuspendClient
+from quorate.cluster.chaos.injection.worker_faults import SignalRemoteWorker
 
 SLOW_FLUSH_S = 0.3  # just below the shortest election timeout, which is 0.4 s
 
@@ -48,6 +51,11 @@ KINDS: tuple[Fault, ...] = (
     Pause(name="pause all nodes", target=Target.ALL_NODES),
     SignalWorker(name="kill a worker", signum=signal.SIGKILL, lasts_s=INSTANT),
     SignalWorker(name="pause a worker", signum=signal.SIGSTOP),
+    SignalRemoteWorker(name="kill a remote worker", signum=signal.SIGKILL, lasts_s=DOWN_S),
+    SignalRemoteWorker(name="pause a remote worker", signum=signal.SIGSTOP, lasts_s=FROZEN_S),
+    SignalRemoteWorker(name="restart a remote worker", signum=signal.SIGTERM, lasts_s=INSTANT, recovery_s=10.0),
+    Kill(name="kill the host of a remote worker", target=Target.HOST, is_one_machine=True),
+    Pause(name="pause the host of a remote worker", target=Target.HOST, is_one_machine=True),
     KillBroker(name="kill the broker"),
     PauseBroker(name="pause the broker"),
     KillRelay(name="kill the relay of the outbox"),

@@ -29,6 +29,8 @@ class Target(enum.Enum):
     BROKER = "the broker"
     RELAY = "the relay of the outbox"  # the process that submits the tasks stored in a database's outbox table
     NEW_NODE = "a new node"
+    REMOTE_WORKER = "a remote worker"  # the one that runs the most tasks at the start of the fault
+    HOST = "the host of a remote worker"  # the node that this worker is connected to
 
 
 class Maintenance(enum.StrEnum):
@@ -125,5 +127,5 @@ def _choose_nodes(target: Target, rng: random.Random, nodes: int) -> tuple[int, 
             return tuple(sorted(rng.sample(range(nodes), nodes // 2 + 1)))
         case Target.ALL_NODES:
             return tuple(range(nodes))
-        case Target.BROKER | Target.RELAY | Target.NEW_NODE:
+        case Target.BROKER | Target.RELAY | Target.NEW_NODE | Target.REMOTE_WORKER | Target.HOST:
             return ()

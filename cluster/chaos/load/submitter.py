@@ -28,12 +28,8 @@ RETRY_S = 0.1
 CANCEL_THREADS = 4
 BACKLOG_TIMEOUT_S = 60.0
 # The (task type, error code) pairs after which a task is skipped. `BACKLOGGED` tasks are rate-limited, so their queue
-# may be full. The handlers of `SPECIAL` and `REMOTE` tasks exist on only some nodes, which may be down.
-EXPECTED_REFUSALS = {
-    (TaskType.BACKLOGGED, "resource-exhausted"),
-    (TaskType.SPECIAL, "unknown-handler"),
-    (TaskType.REMOTE, "unknown-handler"),
-}
+# may be full. The handler of `SPECIAL` tasks exists on only one node, which may be down.
+EXPECTED_REFUSALS = {(TaskType.BACKLOGGED, "resource-exhausted"), (TaskType.SPECIAL, "unknown-handler")}
 # The fields of `AcceptedSubmit` that have another name in the log file, whose format must not change.
 JSON_NAMES = {"task_type": "work", "requested_s": "asked_s"}
 

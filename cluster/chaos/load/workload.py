@@ -39,7 +39,7 @@ WEIGHTS = {
     TaskType.ORDER_KEY: 8,
     TaskType.DEBOUNCED: 8,
     TaskType.BATCHED: 15,
-    TaskType.REMOTE: 3,
+    TaskType.REMOTE: 8,
     TaskType.RETRIED: 4,
     TaskType.USER_HANDLER: 20,  # only if the user gave a handler
 }
@@ -72,7 +72,8 @@ DEBOUNCE_KEYS, DEBOUNCED_TASK_S = 2, 0.4
 DEBOUNCE_DELAYS_S, DEBOUNCE_MAX_DELAY_S = (0.0, 0.5), 1.0
 
 FAILING_SHARE = 0.1  # the fraction of ORDER_KEY, DEBOUNCED and BATCHED tasks that fail their first attempt
-REMOTE_S, RETRIED_S = (0.1, 4.0), (0.1, 6.0)  # the ranges of the durations of these types
+# The ranges of the durations of these types. Some REMOTE tasks outlast a takeover, as SLOW ones do.
+REMOTE_S, RETRIED_S = (0.1, 20.0), (0.1, 6.0)
 
 # BACKLOGGED tasks wait behind a rate limit until the faults are over.
 BACKLOG_TASKS = 3000  # how many are submitted before the first fault

@@ -17,7 +17,7 @@ from tests.integration.checks.postgres_server import PostgresServer
 pytestmark = [pytest.mark.alone, pytest.mark.timeout(600), pytest.mark.slow]
 
 WITHIN_S = 500  # three brokers and three nodes need minutes of CPU time to start, recover and be audited
-SEED = 81880  # isolates the leader during a membership change, then kills a quorum
+SEED = 129297  # isolates the leader during a membership change, then kills a quorum
 OWN = '''
 from quorate import handler
 
@@ -82,6 +82,17 @@ def test_callers_are_served_beside_a_stray_node_and_a_silent_machine(kafka_parts
     assert (report["broken"], [call for call in calls if " took " not in call["what"]]) == ({}, [])
 
 
+def test_claimed_tasks_take_effect_once_when_a_worker_and_a_host_are_killed(kafka_parts: None, tmp_path: Path) -> None:
+    faults = "--faults", "kill a remote,kill the host"
+    ended = run_chaos(tmp_path, *faults, "--minutes", "0.25", "--seed", "29", "--keep", "story")
+    assert ended.returncode in (0, 1), ended.stderr
+    report = json.loads(ended.stdout)
+    assert report["faults"] == {"kill the host of a remote worker": 1, "kill a remote worker": 1}, ended.stderr
+    calls = report["broken"].pop("calls are served without one machine", [])
+    assert (report["broken"], [call for call in calls if " took " not in call["what"]]) == ({}, [])
+    assert "worker" in json.loads((tmp_path / "story" / "run.json").read_text())["faults"][1]["names"][0]
+
+
 def keys_that_must_be_transferred(kept: Path) -> set[int]:
     """With `--acks 1`, the broker loses the tasks that it acknowledged just before it died."""
     [failover] = json.loads((kept / "run.json").read_text())["faults"]
@@ -100,7 +111,7 @@ def test_accounts_in_postgresql_balance_when_one_of_three_brokers_fails_over(
     tmp_path: Path,
 ) -> None:
     database = f"postgresql://quorate@/postgres?host={postgres_server.folder}"
-    options = "--brokers", "3", "--seed", "542", "--database", database, "--keep", str(tmp_path / "story")
+    options = "--brokers", "3", "--seed", "114", "--database", database, "--keep", str(tmp_path / "story")
     ended = run_chaos(tmp_path, *options)
     assert ended.returncode == 0, ended.stdout + ended.stderr
     assert "fail over a broker" in json.loads(ended.stdout)["faults"]

@@ -33,6 +33,8 @@ def test_faults_follow_one_another_within_the_length_and_a_long_plan_has_all_kin
         Target.BROKER: 0,
         Target.RELAY: 0,
         Target.NEW_NODE: 0,
+        Target.REMOTE_WORKER: 0,
+        Target.HOST: 0,
     }
     sizes = {kind.name: hit[kind.target] for kind in KINDS}
     assert all(len(one.places) == sizes[one.kind] for one in plan)
