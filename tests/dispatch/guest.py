@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
-START_S = 0.02
+START_S, START_BEAT_S = 0.02, 0.25
 SEND_S = 0.0002
 
 
@@ -230,6 +230,6 @@ class Guest:
         if link is not None and self._world.now > max(link.opened_s, state.renewed_s) + patience_s:
             self._world.invariants.checks["host given up"] += 1
             link.hang_up()
-        interval_s = state.lease_s / protocol.BEATS_PER_LEASE or worker.FIRST_BEAT_S
+        interval_s = state.lease_s / protocol.BEATS_PER_LEASE or START_BEAT_S
         self._beat_in(min(interval_s, state.watch_lease() + SEND_S))
         self.send_soon()
