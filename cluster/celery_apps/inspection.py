@@ -1,6 +1,6 @@
 """The replies to `ping` and `inspect`, from the nodes' reports.
 
-Each node with Celery handlers, its own or those of remote workers, is one worker named `celery@NODE`.
+Each node with Celery handlers, its own or those of its workers, is one Celery worker named `celery@NODE`.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class Inspection:
         return {"pid": node.pid, "uptime": node.counters["uptime_s"], "total": total, "pool": pool}
 
     def active(self, worker: str) -> Any:
-        tasks = (task for task in self._running if worker_name(task.node) == worker)
+        tasks = (task for task in self._running if self._running_on(task) == worker)
         return [self._describe(worker, task) for task in tasks]
 
     def reserved(self, worker: str) -> Any:
@@ -92,8 +92,16 @@ class Inspection:
         return {
             task_id: [state, self._describe(worker, task)]
             for task_id, state, task in self._queried
-            if worker == (worker_name(task.node) if task.node else self._first_consumer(task.handler))
+            if worker == (self._running_on(task) if task.node else self._first_consumer(task.handler))
         }
+
+    def _running_on(self, task: UnfinishedView) -> str:
+        """Return the Celery worker of a running task. A task on a `quorate worker` counts for that worker's host."""
+        return self._hosts.get(task.node, worker_name(task.node))
+
+    @cached_property
+    def _hosts(self) -> dict[str, str]:
+        return {hosted.name: name for name, node in self.workers.items() for hosted in node.workers}
 
     @cached_property
     def _running(self) -> list[UnfinishedView]:
