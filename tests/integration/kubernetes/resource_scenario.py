@@ -3,6 +3,7 @@
 `test_kubernetes.py` runs this module in private namespaces, with a folder and the custom resource definitions.
 """
 
+import base64
 import sys
 from pathlib import Path
 
@@ -21,7 +22,7 @@ def apply_the_plain_manifest(kube, folder):
         kube.run(command, cwd=folder)
     node = "quorate-2.quorate.shop.svc:7000"
     assert certificate_end(TlsFiles.of_node(folder, node), node)
-    assert len(read_callers((folder / "tokens/tokens").read_text(), "tokens")) == 3
+    assert len(read_callers((folder / "tokens/tokens").read_text(), "tokens")) == 4
     kube.run("kubectl apply --validate=strict -f examples/deploy/kubernetes.yaml")
     counts = {"voter": 3, "worker": 3, "updater": 1}
     until(lambda: {name: len(kube.pods(name)) for name in counts} == counts, "restricted Pod Security admits all pods")
@@ -68,12 +69,32 @@ def install_everything(kube, definitions):
     until(lambda: "could cost the quorum" in kube.run(patch), "the policy is in force")
 
 
+def connect_a_group_to_the_api(kube):
+    """An upgrade adds the worker's token to the generated Secret once, and keeps the other tokens."""
+
+    def tokens():
+        data = kube.get("/api/v1/namespaces/staging/secrets/tasks-quorate-tokens")["data"]
+        return {key: base64.b64decode(value).decode() for key, value in data.items()}
+
+    upgrade = f"helm upgrade tasks {CHART} --namespace staging --reuse-values --set workers.shop.connect=api"
+    before = tokens()
+    kube.run(upgrade)
+    after = tokens()
+    assert after == before | {
+        "worker": after["worker"],
+        "tokens": f"{before['tokens']}worker worker {after['worker']}\n",
+    }
+    kube.run(upgrade)
+    assert tokens() == after
+
+
 def main(folder, definitions):
     run("ip link set lo up")
     kube = ControlPlane(folder, "127.0.0.1")
     apply_the_plain_manifest(kube, folder / "secrets")
     scale_the_voters(kube)
     install_everything(kube, definitions)
+    connect_a_group_to_the_api(kube)
 
 
 if __name__ == "__main__":

@@ -3,13 +3,16 @@
 import asyncio
 import json
 import os
+import re
 import signal
 import urllib.request
 
 import pytest
+from playwright.sync_api import expect
 
 from quorate import AsyncClient
 from tests import commands
+from tests.integration.web.page_browser import SIGHT_MS, chromium
 from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(180)
@@ -123,6 +126,16 @@ def test_doctor_and_status_say_why_a_worker_is_not_ready(cluster, start_worker):
         lines = cluster.output_of(command, status=status).splitlines()
         assert any("worker broken" in line and "the database is unreachable" in line for line in lines), command
     cluster.client.cancel([task.key])
+
+
+@pytest.mark.slow
+def test_the_web_ui_of_any_node_lists_a_worker(cluster, start_worker):
+    start_worker("shown")
+    with chromium() as browser:
+        page = browser.new_page()
+        page.goto(cluster.nodes[0]["web"])
+        row = page.get_by_role("row").filter(has_text="shown")
+        expect(row).to_contain_text(re.compile(r"Ready\s*node2\s*3"), timeout=SIGHT_MS)
 
 
 def test_a_killed_worker_is_listed_as_disconnected_until_its_session_is_closed(cluster, start_worker):

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from quorate.cluster.node.monitoring.diagnosis import diagnose, expiring_inputs
-from quorate.cluster.values.views import MachineView, NodeView, PeerView, UnfinishedView
+from quorate.cluster.values.views import MachineView, NodeView, PeerView, UnfinishedView, WorkerState, WorkerView
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 WELL = MachineView(
@@ -117,3 +117,16 @@ def test_a_dependent_is_reported_before_the_results_of_its_dependencies_expire(w
     task = UnfinishedView(key=7, state="waiting", handler="h", submitted_ms=WELL.now_ms - 1000 * waited_s)
     found = list(expiring_inputs([task], [replace(WELL, shared={"result_ttl_s": "100.0"})]))
     assert [(one.is_wrong, "task 7 for 76 s" in one.sentence) for one in found] == [(False, True)] * warnings
+
+
+def test_only_a_worker_that_cannot_run_its_tasks_is_an_error_and_its_adjustments_are_warnings() -> None:
+    workers = [
+        WorkerView(name=f"w{session}", session=session, state=state, ready=False, why_not_ready="no GPU")
+        for session, state in enumerate((WorkerState.NOT_READY, WorkerState.STOPPING, WorkerState.DISABLED))
+    ]
+    workers.append(WorkerView(name="w3", session=3, state="ready", ready=True, adjustments={"ask": "it is limited"}))
+    found = diagnose([replace(node("n1", is_leader=True), workers=tuple(workers))], [WELL], NOW)
+    assert [(one.is_wrong, one.about, one.sentence) for one in found] == [
+        (True, "worker w0", "the worker is not ready: no GPU"),
+        (False, "handler ask", "on w3, it is limited"),
+    ]

@@ -11,12 +11,16 @@ from quorate.cluster.node.members.node_news import (
     COUNTS_BYTES_MAX,
     KEYS_MAX,
     PROGRESS_MAX,
+    WORKERS_BYTES_MAX,
     NodeNews,
+    WorkerNews,
     decode_news,
     encode_news,
 )
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.task import ProgressView
+
+WORKER = WorkerNews("w1", 5, "ab" * 16, "0.7.0", 99, "why", 4, 1, 2, 3, "not ready", (("pdf", "it ran out of memory"),))
 
 
 def test_news_arrive_as_they_were_told() -> None:
@@ -37,6 +41,7 @@ def test_news_arrive_as_they_were_told() -> None:
         delayed=0,
         has_waiters=True,
         protocols={7: 4},
+        workers=(WORKER,),
         progress={3: ProgressView(done=1.0, total=None, note="é"), 4: ProgressView(done=1.0, total=2.0, note="")},
     )
     assert decode_news(encode_news(news)) == news
@@ -85,3 +90,10 @@ def test_counts_that_do_not_fit_are_summed_by_lane() -> None:
 def test_older_nodes_are_reported_in_the_field_that_0_4_uses() -> None:
     assert json.loads(encode_news(NodeNews(older_than={"0.4": ["a:1"], "0.5": []})))["not_upgraded"] == ["a:1"]
     assert decode_news(b'{"not_upgraded": []}').older_than == {"0.4": ()}, "it says nothing about 0.5"
+
+
+def test_the_texts_of_many_workers_are_shortened_so_that_each_is_listed() -> None:
+    wordy = WORKER._replace(why_not_ready="x" * 500, adjustments=(("pdf", "y" * 500),) * 10)
+    status = encode_news(NodeNews(workers=[wordy._replace(session=session) for session in range(400)]))
+    assert len(status) < WORKERS_BYTES_MAX + 1000
+    assert [(one.session, one.state) for one in decode_news(status).workers] == [(n, "not ready") for n in range(400)]
