@@ -29,7 +29,7 @@ class Context(Origin):
         sessions: The table of sessions.
         blocks: The table that issues keys.
         executed: The set of executed keys.
-        machine: Applies a command in a context. For internal use.
+        machine: Applies a command in a context.
     """
 
     sessions: Sessions

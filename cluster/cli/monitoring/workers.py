@@ -29,7 +29,7 @@ COLUMNS: Columns[WorkerView] = {
 def workers(client: Client, json_output: JsonOption = False) -> None:
     """List the cluster's workers with their host node, state and load.
 
-    The counts of runs start when a worker connects to its host. In Python, use `Client.workers`.
+    The counts of runs start when a worker connects to its host.
     """
     views = client.workers()
     if json_output:
