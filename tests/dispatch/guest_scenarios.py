@@ -6,7 +6,7 @@ import random
 from dataclasses import replace
 
 from tests.dispatch.guest_checker import SINGLE_LOSSES
-from tests.dispatch.scenario import GUEST_FAULTS, LINK_FAULTS, ONCE, PLAIN, POISON, Change, Scenario, Submit
+from tests.dispatch.scenario import GUEST_FAULTS, LINK_FAULTS, ONCE, PLAIN, POISON, Change, Scenario, Submit, Trap
 
 GUEST_ACTIONS = (*LINK_FAULTS, *LINK_FAULTS, *GUEST_FAULTS, "restart_guest", "restart_guest")
 
@@ -23,6 +23,17 @@ def with_guests(base: Scenario) -> Scenario:
         for action in chance.choices(actions, k=count)
     ]
     traps = [each._replace(action=chance.choice((each.action, chance.choice(GUEST_ACTIONS)))) for each in base.traps]
+    return replace(_layout(chance, base), changes=[*base.changes, *changes], traps=traps)
+
+
+def restless(base: Scenario) -> Scenario:
+    """Add guests that move again and again, also between two steps of a task."""
+    chance = random.Random(f"restless {base.seed}")
+    actions = *LINK_FAULTS, *LINK_FAULTS, *GUEST_ACTIONS
+    changes = [Change(chance.uniform(0, 6), action, chance.randrange(6)) for action in chance.choices(actions, k=6)]
+    points = "after-claim", "before-run", "begun", "after-effect", "after-result", "mark-sent", "before-retry"
+    points += "after-retry", "check-asked", "check-answered", "before-dead", "after-dead"
+    traps = [Trap(chance.choice(points), chance.choice((*actions, "crash", "kill"))) for _ in range(5)]
     return replace(_layout(chance, base), changes=[*base.changes, *changes], traps=traps)
 
 

@@ -15,7 +15,7 @@ from quorate.executor import Batch, CheckWhen, Guarantee, Lane, Retry
 from quorate.executor.handlers.guarantee import CheckTerms
 from tests.dispatch.debouncing_scenarios import with_edits
 from tests.dispatch.dependencies import jobs, with_dependencies
-from tests.dispatch.guest_scenarios import with_guests, with_one_loss
+from tests.dispatch.guest_scenarios import restless, with_guests, with_one_loss
 from tests.dispatch.key_holders import holding
 from tests.dispatch.limits import HELD_TENANT, LIMITS, PURGED_TENANT, sharing
 from tests.dispatch.quotas import crowded, quotas
@@ -289,10 +289,12 @@ def any_scenario(seed: int) -> Scenario:
 
 
 def on_guests(seed: int) -> Scenario:
-    """Return a scenario with guests. Those that time a layout of nodes give way to the loss of one host."""
+    """Return a scenario with guests. Those that time a layout of nodes give way to many moves, or to one loss."""
     base = on_nodes(seed)
     is_timed = base.checks_recovery or any(each.prompt_s < math.inf for each in base.submits)
     if is_timed or base.key_holders or len(base.submits) > SUBMITS_MAX or base.has_real_thresholds:
+        if random.Random(f"moves {seed}").random() < 0.5:
+            return restless((harsh, retrying, cancelling, outlasting)[seed % 4](seed))
         return with_one_loss(combined(seed - seed % 2) if seed % 3 else outlasting(seed), seed)
     return with_guests(base)
 
