@@ -381,6 +381,8 @@ class TaskQueues:
             self._index.complete(origin, [offset])
         for origin, offset in free:
             self._index.give_back(origin, [offset])
+            if (subqueue := self._index.subqueue(origin)) is not None:
+                self._index.to_prefetch.add(subqueue)  # only its body shows whether it waits for a batch to fill
             self.counters["parked_freed"] += 1
 
     def _review_queues(self) -> Iterator[int]:

@@ -188,4 +188,6 @@ class _AgentLinks:
 def _runnable_part(latest: _Round, handlers: Collection[str]) -> bytes:
     if all(name in handlers for name in latest.handlers):
         return latest.data
-    return encode_message(Offers([row for row in latest.offers.queues if row[0].handler in handlers]))
+    return encode_message(
+        latest.offers._replace(queues=[row for row in latest.offers.queues if row[0].handler in handlers])
+    )

@@ -6,9 +6,10 @@ A hold can count these tasks and wake their queues, but cannot take, complete or
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import NamedTuple
 
+from quorate.cluster.node.dispatch.index.failed_calls import starts_with_failed_call
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.loans.borrower import Borrower
 from quorate.cluster.values.log.queues import QueueId
@@ -16,19 +17,19 @@ from quorate.cluster.values.log.records import RecordOrigin, Source
 
 
 class QueueContents(NamedTuple):
-    """The available tasks of one queue. Only `tasks` includes those on offer, of which nothing else is known.
+    """The available tasks of one queue. The size and the time leave out those on offer.
 
     Attributes:
         tasks: Their number.
         size_bytes: Their estimated size.
         since_ms: When the oldest was stored, or None if all are on offer.
-        first_bodies: The body of the first task in each partition, or None if it is not cached.
+        has_failed_call: Whether the first task in some partition comes from a failed batch.
     """
 
     tasks: int
     size_bytes: float
     since_ms: int | None
-    first_bodies: Sequence[bytes | None]
+    has_failed_call: bool
 
 
 class AvailableTasks:
@@ -52,7 +53,7 @@ class AvailableTasks:
             tasks=sum(each.waiting for each in subqueues) + self._borrower.offered_in(queue),
             size_bytes=sum(each.waiting * each.record_bytes for each in subqueues),
             since_ms=min((each.since_ms for each in subqueues), default=None),
-            first_bodies=[each.first_body() for each in subqueues],
+            has_failed_call=starts_with_failed_call(subqueues) or self._borrower.offers_failed_call(queue),
         )
 
     def is_revoked(self, origin: RecordOrigin) -> bool:

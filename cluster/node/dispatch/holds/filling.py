@@ -11,20 +11,16 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from heapq import heappop, heappush
 
 from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
 from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.instructions import NodeState
-from quorate.cluster.node.retries.retry_record import failures_of, setbacks_of
-from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.cluster.values.timings import GATHER_GAP_S
-from quorate.executor.internal_api import CALL_BYTES_MAX, REPEATED
+from quorate.executor.internal_api import CALL_BYTES_MAX
 
 HandlerKind = tuple[str, str]
 
@@ -128,7 +124,7 @@ class Filling(Hold):
 
     def _count(self, queue: QueueId, batch: _Batch, hold_s: float, now: float, wall_ms: int) -> None:
         """Update the queue's part of the batch, and bring the deadline forward if its tasks require that."""
-        tasks, size_bytes, since_ms, first_bodies = self._available.contents(queue)
+        tasks, size_bytes, since_ms, has_failed_call = self._available.contents(queue)
         tasks_before, bytes_before = batch.queues.pop(queue, (0, 0.0))
         batch.tasks += tasks - tasks_before
         batch.size_bytes += size_bytes - bytes_before
@@ -136,7 +132,7 @@ class Filling(Hold):
             return
         batch.queues[queue] = tasks, size_bytes
         waited_s = 0.0 if since_ms is None else (wall_ms - since_ms) / 1000
-        due_s = now if any(map(_is_from_failed_call, first_bodies)) else now + hold_s - max(0.0, waited_s)
+        due_s = now if has_failed_call else now + hold_s - max(0.0, waited_s)
         if due_s < batch.due_s - GATHER_GAP_S / 10:  # the two clocks are read at slightly different times
             batch.due_s = due_s
             heappush(self._deadlines, (due_s, (queue.handler, queue.kind)))
@@ -145,11 +141,3 @@ class Filling(Hold):
         queues = self._batches.pop(name).queues
         self._released[name] = tasks, set(queues)
         self._available.wake(queues)
-
-
-def _is_from_failed_call(body: bytes | None) -> bool:
-    """Return whether a task comes from a failed call. Such a task has already waited for its batch to fill."""
-    with suppress(RecordError):
-        envelope = decode_envelope(body)
-        return setbacks_of(envelope.options) > 0 or REPEATED in failures_of(envelope)
-    return False

@@ -67,6 +67,7 @@ class Borrower:
         self._woken: dict[QueueId, None] = {}  # an ordered set of the queues with new offers
         self._offers: dict[str, dict[QueueId, int]] = {}  # task counts by peer and queue
         self._offered_at_s: dict[str, float] = {}
+        self._failed_calls: dict[str, set[tuple[str, str]]] = {}  # by peer; see `Offers`
         self._kept: dict[QueueId, str] = {}  # the owner of each queue that can be asked for without an offer
         self._loans: dict[int, _OpenLoan] = {}
         self._unreported: dict[int, None] = {}  # the numbers of the loans with offsets settled since the last report
@@ -89,6 +90,9 @@ class Borrower:
 
     def offered_in(self, queue: QueueId) -> int:
         return sum([offers.get(queue, 0) for offers in self._offers.values()]) or int(queue in self._kept)
+
+    def offers_failed_call(self, queue: QueueId) -> bool:
+        return any((queue.handler, queue.kind) in names for names in self._failed_calls.values())
 
     def offered_queues(self) -> list[QueueId]:
         return [*(queue for offers in self._offers.values() for queue, tasks in offers.items() if tasks), *self._kept]
@@ -128,6 +132,7 @@ class Borrower:
 
     def receive_offers(self, peer: str, offers: Offers, now: float) -> None:
         self._offers[peer], self._offered_at_s[peer] = dict(offers.queues), now
+        self._failed_calls[peer] = set(offers.failed_calls)
         self._woken |= dict.fromkeys(self._offers[peer])
 
     def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
@@ -145,6 +150,7 @@ class Borrower:
         ask = Ask(next(self._numbers), queue, min(tasks, offered))
         if self._offers.get(peer, {}).get(queue):
             self._offers[peer][queue] -= ask.tasks
+        self._failed_calls.get(peer, set()).discard((queue.handler, queue.kind))
         self._asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
         return ask.tasks, Send(peer, encode_message(ask))
 
@@ -191,6 +197,7 @@ class Borrower:
         for peer in (*silent, *(peer for peer, _, _ in late)):
             self._offers.pop(peer, None)
             self._offered_at_s.pop(peer, None)
+            self._failed_calls.pop(peer, None)
         for _, ask, _ in late:
             self.forget(ask.queue)
         return [ask for _, ask, _ in late]

@@ -17,6 +17,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 
+from quorate.cluster.node.dispatch.index.failed_calls import starts_with_failed_call
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState, Send
 from quorate.cluster.node.dispatch.loans.loan_messages import (
@@ -160,8 +161,8 @@ class Lender:
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
         own = self._node.address
-        to_workers = _send(waiting, self._offered_to_workers, [own] if own in peers else [], is_repeat_due)
-        return to_workers + _send(offers, self._offered, [peer for peer in peers if peer != own], is_repeat_due)
+        to_workers = self._send(waiting, self._offered_to_workers, [own] if own in peers else [], is_repeat_due)
+        return to_workers + self._send(offers, self._offered, [peer for peer in peers if peer != own], is_repeat_due)
 
     def lend(
         self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float, *, may_lend: bool
@@ -224,6 +225,20 @@ class Lender:
         """Return the lent keys that came from one assignment."""
         loans = (open_loan for open_loan in self._loans.values() if open_loan.origin.assignment == assignment)
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
+
+    def _send(
+        self, offers: dict[QueueId, int], offered: set[QueueId], peers: Sequence[str], is_repeat_due: bool
+    ) -> list[Send]:
+        """Return the messages that bring these peers up to date, and update `offered`, the queues that they know."""
+        if offers.keys() == offered and not (is_repeat_due and offers):
+            return []
+        offered.clear()
+        offered.update(offers)
+        if not peers:
+            return []
+        failed = (queue for queue in offers if starts_with_failed_call(self._index.subqueues_of(queue)))
+        data = encode_message(Offers(list(offers.items()), sorted({(queue.handler, queue.kind) for queue in failed})))
+        return [Send(peer, data) for peer in peers]
 
     def _forget_offer(self, queue: QueueId) -> None:
         """Offer the queue again as soon as it has tasks, because a borrower has found it empty."""
@@ -297,16 +312,6 @@ class Lender:
             if len(offered) >= OFFERS_PER_HANDLER:
                 break
         return offered, dropped
-
-
-def _send(offers: dict[QueueId, int], offered: set[QueueId], peers: Sequence[str], is_repeat_due: bool) -> list[Send]:
-    """Return the messages that bring these peers up to date, and update `offered`, the queues that they know."""
-    if offers.keys() == offered and not (is_repeat_due and offers):
-        return []
-    offered.clear()
-    offered.update(offers)
-    data = encode_message(Offers(list(offers.items()))) if peers else b""
-    return [Send(peer, data) for peer in peers]
 
 
 def unrecorded(ledger: Ledger, keys: Sequence[int]) -> set[int]:

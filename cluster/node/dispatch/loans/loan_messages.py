@@ -25,9 +25,13 @@ SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is
 
 
 class Offers(NamedTuple):
-    """An owner's list of queues with waiting tasks, and their counts. It replaces the owner's previous offers."""
+    """An owner's list of queues with waiting tasks, and their counts. It replaces the owner's previous offers.
+
+    `failed_calls` has each handler and kind whose next task comes from a failed batch, and must not wait for another.
+    """
 
     queues: Sequence[tuple[QueueId, int]]
+    failed_calls: Sequence[tuple[str, str]] = ()
 
 
 class Ask(NamedTuple):
@@ -110,9 +114,10 @@ def decode_message(data: bytes) -> Message | None:
 
 def _message(fields: Any) -> Message | None:
     match fields:
-        case ["Offers", list(rows), *_]:
+        case ["Offers", list(rows), *more]:
             offers = [(decode_queue(queue), tasks) for queue, tasks in rows]
-            return Offers(offers) if _are_counts([tasks for _, tasks in offers]) else None
+            failed_calls = tuple((str(handler), str(kind)) for handler, kind in (more[0] if more else ()))
+            return Offers(offers, failed_calls) if _are_counts([tasks for _, tasks in offers]) else None
         case ["Ask", int(number), queue, int(tasks), *_] if tasks > 0:
             return Ask(number, decode_queue(queue), tasks)
         case [
