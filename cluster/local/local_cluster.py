@@ -373,7 +373,7 @@ class LocalCluster:
         count = int(self._requested["nodes"])
         # A peer port and an API port for each node, followed by the web ports and the workers' ports of all nodes.
         worker_names = [f"worker{index + 1}" for index in range(self._requested["worker_count"])]
-        ports = free_ports((4 if worker_names else 3) * count)
+        ports = free_ports(3 * count)
         state: dict[str, Any] = {
             "format": 1,
             "kafka": self._requested["kafka"] or "",
@@ -393,7 +393,6 @@ class LocalCluster:
                     "web": f"http://{HOST}:{ports[2 * count + index]}" if self._has_web else None,
                     "kafka": self._kafka_by_node[index] if self._kafka_by_node else None,
                     "workers": self._workers_by_node[index] if self._workers_by_node else None,
-                    "workers_listen": f"{HOST}:{ports[3 * count + index]}" if worker_names else None,
                     "data_dir": str(self.directory / f"node{index + 1}"),
                 }
                 for index in range(count)

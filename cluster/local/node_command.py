@@ -20,7 +20,7 @@ def node_command(state: dict[str, Any], node: NodeState, take_over_topics: str =
         "--bind": HOST,
         "--peers": ",".join(voter["peer"] for voter in voters),
         "--kafka": node.get("kafka") or state["kafka"],
-        **({"--workers-listen": node["workers_listen"]} if state["worker_count"] else _code_options(state)),
+        **({} if state["worker_count"] else _code_options(state)),
         "--data-dir": node["data_dir"],
         "--api": node["api"],
         "--prefix": state["prefix"],

@@ -110,6 +110,8 @@ class Node(NodeApi):
             core.handlers.load_plugins()
             core.executor.start(HANDLERS_S)
             core.handlers.check_guarantees()
+            if not core.executor.handlers:
+                _log.info("no_own_handlers: tasks run only on workers and other nodes; see --handlers")
             if settings.workers_listen is not None:
                 self._remote_leases.set()
             core.handlers.listen_for_workers(self._service_for)

@@ -68,7 +68,7 @@ class NodeSettings:
     native: tuple[str, ...] = option((), "Comma-separated shared libraries (.so) with C handlers.")
     http: tuple[str, ...] = option((), "Comma-separated NAME=URL pairs of HTTP services to use as handlers.")
     workers_listen: str | None = option(
-        None, "HOST:PORT on which to accept remote workers. Default: no remote workers.", is_address=True
+        None, "HOST:PORT of a separate port for workers, which `workers.proto` needs. Default: none.", is_address=True
     )
     workers_token_file: Path | None = option(
         None,
@@ -278,7 +278,6 @@ class NodeSettings:
 
     def _contradictions(self) -> Sequence[tuple[object, str]]:
         """Return pairs of a condition, which is truthy if the settings are invalid, and its error message."""
-        sources = (self.handlers, self.celery_app, self.java, self.native, self.entry_points, self.plugins, self.http)
         missing_files = [
             (f"--{option}", file)
             for option, files in (("java", self.java), ("native", self.native))
@@ -307,11 +306,6 @@ class NodeSettings:
                 "--join needs --peers: give the addresses of nodes in the cluster to join",
             ),
             (self.insecure and self.tls_dir is not None, "--insecure and --tls-dir were both given: use one"),
-            (
-                not any(sources) and not self.workers_listen,
-                "no handlers: name modules with --handlers, or give --celery-app, --entry-points, --plugins, --java, "
-                "--native, --http or --workers-listen",
-            ),
             (self.celery_queues and not self.celery_app, QUEUES_NEED_APP),
             (
                 self.plugin_key is not None and self.plugins is None,
