@@ -180,7 +180,7 @@ class OperatorChanges:
             found = next((known for known in self._ledger.sessions() if known.number == session), None)
             if found is None or not found.open:
                 return
-            if found.node != node:
+            if found.node != node or found.is_guest:
                 raise Refused(f"session {session} belongs to {found.node}, not to {node}")
             if node not in self._ledger.away():  # the voters that this node is not connected to
                 raise Refused(f"cannot close the session: {node} is still connected")
