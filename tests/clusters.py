@@ -1,7 +1,8 @@
 """The clusters of real node processes that tests use.
 
 Tests get a `Clusters` from the fixture `module_clusters` if they can share a cluster, and from `clusters` if they damage
-it or need other settings. Either fixture kills the processes and deletes the topics, even after a failed start.
+it or need other settings. With `clusters_of_each_layout`, a module's tests run twice: with the handlers on the voters,
+and on workers. Either fixture kills the processes and deletes the topics, even after a failed start.
 """
 
 import os
@@ -20,6 +21,13 @@ from tests.waiting import WITHIN_S, until
 
 PLACES = ("voters", "workers")  # the values of `handlers_on`
 WORKERS_TOKEN = "a token that only the tests know"
+REMOTE_WORKER = """
+import signal, sys
+from quorate.executor.rpc import Access, RemoteWorker, read_token
+signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+with RemoteWorker({node!r}, {modules!r}, access=Access(token=read_token(None))) as worker:
+    worker.wait()
+"""
 DEFAULT_HANDLER = "count_syntax"  # a local cluster has it if it gets no modules
 
 
@@ -71,6 +79,11 @@ class Cluster(LocalCluster):
         """The nodes as `quorate up --json` describes them, with their current PIDs."""
         return self.describe()["nodes"]
 
+    @property
+    def runner_names(self):
+        """The names of the nodes or workers that run the handlers."""
+        return [f"worker{number + 1}" for number in range(len(self.workers))] or self.names
+
     @cached_property
     def client(self):
         return self.connect()
@@ -85,14 +98,34 @@ class Cluster(LocalCluster):
     def output_of(self, *words, status=0):
         return commands.output_of(*words, "--api", self.addresses, status=status)
 
-    def start_worker(self, node="node1", **variables):
-        """Start a remote worker for a node, without waiting for it. All workers log to `worker.log`."""
-        options = "--node", self.workers_addresses[node], "--handlers", ",".join(self._handlers)
+    def start_worker(self, *nodes, options=(), **variables):
+        """Start a worker without waiting for it. It is named `worker1` and so on, and logs to `worker.log`.
+
+        It connects to the API of any node, or else to the `--workers-listen` of `nodes`, in their order.
+        """
+        where = ("--node", ",".join(map(self.workers_addresses.get, nodes))) if nodes else ("--api", self.addresses)
+        options = *where, "--name", f"worker{len(self.workers) + 1}", "--handlers", ",".join(self._handlers), *options
+        return self._keep(commands.Command("worker", *options, **self._worker_process(variables)))
+
+    def start_remote_worker(self, node="node1", **variables):
+        """Start a `RemoteWorker`, which has no session and runs its tasks under those of its node."""
+        program = REMOTE_WORKER.format(node=self.workers_addresses[node], modules=list(self._handlers))
+        return self._keep(commands.Program(program, **self._worker_process(variables)))
+
+    def _worker_process(self, variables):
         env = os.environ | self.env | {"QUORATE_API": self.addresses} | variables
-        worker = commands.Command("worker", *options, log=self.directory / "worker.log", env=env)
+        return {"log": self.directory / "worker.log", "env": env}
+
+    def _keep(self, worker):
         self._cleanup.callback(worker.close)
         self.workers.append(worker)
         return worker
+
+    def until_workers(self, count):
+        """Wait until each node lists this many ready workers, and therefore accepts their handlers' tasks."""
+        for api in self.apis:
+            with Client(api, timeout_s=WITHIN_S) as client:
+                until(lambda: sum(each.ready for each in client.workers()) == count, f"{api} lists {count} workers")
 
     def until_worker_of(self, node):
         def has_handlers():
@@ -116,7 +149,8 @@ class Cluster(LocalCluster):
 class Clusters(ExitStack):
     """Creates clusters in `folder`, and closes them on exit. `kafka` is the address of the default broker."""
 
-    def __init__(self, folder: Path, kafka: str):
+    def __init__(self, folder: Path, kafka: str, handlers_on="voters"):
+        self.handlers_on = handlers_on
         super().__init__()
         self.folder = folder
         self.kafka = kafka
@@ -126,16 +160,17 @@ class Clusters(ExitStack):
         prefix = prefix or shared_broker.unique_prefix()
         if (kafka := kafka or self.kafka) == self.kafka:
             self.callback(shared_broker.delete_topics, kafka, prefix)
+        options.setdefault("handlers_on", self.handlers_on)
         cluster = Cluster(self.folder / name, nodes, handlers, kafka=kafka, prefix=prefix, **options)
         self.callback(cluster.close)
         return cluster
 
     def start(self, nodes=1, handlers=(), **options) -> Cluster:
-        """Return a cluster that is ready to run tasks. With `handlers_on="workers"`, each node has one worker."""
+        """Return a cluster that is ready to run tasks. With `handlers_on="workers"`, it has as many workers as nodes."""
         cluster = self.plan(nodes, handlers, **options)
         cluster.up(2 * WITHIN_S)
-        for node in cluster.workers_addresses:
-            cluster.start_worker(node)
-        for node in cluster.workers_addresses:
-            cluster.until_worker_of(node)
+        if cluster.workers_addresses:
+            for _ in cluster.names:
+                cluster.start_worker()
+            cluster.until_workers(nodes)
         return cluster

@@ -72,6 +72,18 @@ class Command:
         self.wait()
 
 
+class Program(subprocess.Popen):
+    """Runs Python source like a `Command`."""
+
+    def __init__(self, source, *, log, env):
+        with open(log, "a") as output:
+            super().__init__(
+                [sys.executable, "-c", source], env=env, stdout=output, stderr=output, start_new_session=True
+            )
+
+    close = Command.close
+
+
 def kill_tree(pid):
     """Kill a process and its descendants, so that no last will runs and no worker is left."""
     with suppress(psutil.NoSuchProcess):

@@ -22,7 +22,7 @@ import pytest
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.local.kafka_jars import BrokerError, find_java, kafka_jars
 from tests import costs, cpu_shares, hypothesis_profiles, scheduling, shared_broker, waiting
-from tests.clusters import Clusters
+from tests.clusters import PLACES, Clusters
 
 pytest_plugins = ["tests.kinds"]
 
@@ -168,6 +168,13 @@ def clusters(kafka: str, tmp_path: Path) -> Iterator[Clusters]:
 def module_clusters(kafka: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
     """Yield a factory of clusters that the tests of a module share."""
     with Clusters(tmp_path_factory.mktemp("shared"), kafka) as factory:
+        yield factory
+
+
+@pytest.fixture(scope="module", params=PLACES)
+def clusters_of_each_layout(request, kafka, tmp_path_factory):
+    """Like `module_clusters`, but once with the handlers on the voters, and once on workers."""
+    with Clusters(tmp_path_factory.mktemp("shared"), kafka, request.param) as factory:
         yield factory
 
 

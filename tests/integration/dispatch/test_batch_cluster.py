@@ -24,8 +24,8 @@ OTHERS = ["ok"] * (SIZE - 1)
 
 
 @pytest.fixture(scope="module")
-def client(module_clusters: Clusters) -> Client:
-    return module_clusters.start(1, (batch_handlers.__name__,)).client
+def client(clusters_of_each_layout: Clusters) -> Client:
+    return clusters_of_each_layout.start(1, (batch_handlers.__name__,)).client
 
 
 @pytest.fixture
@@ -48,7 +48,8 @@ def runs(log: Path) -> Counter[int]:
 
 
 @pytest.mark.parametrize("guarantee", ["at-least-once", "at-most-once"])
-def test_a_backlog_in_all_partitions_forms_full_batches(client: Client, log: Path, guarantee: str) -> None:
+def test_a_backlog_in_all_partitions_forms_full_batches(clusters: Clusters, log: Path, guarantee: str) -> None:
+    client = clusters.start(1, (batch_handlers.__name__,)).client  # the parts of a lent batch may arrive too far apart
     keys = submit_spread(client, "batched_large", [(str(log), "ok")] * 3000, guarantee=guarantee).keys
     until_finished(client, keys, WITHIN_S)
     assert [len(call) for call in calls_in(log)] == [500] * 6

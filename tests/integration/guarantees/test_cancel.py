@@ -38,8 +38,8 @@ class ClusterHarness:
 
 
 @pytest.fixture(scope="module")
-def harness(module_clusters: Clusters) -> ClusterHarness:
-    return ClusterHarness(module_clusters)
+def harness(clusters_of_each_layout: Clusters) -> ClusterHarness:
+    return ClusterHarness(clusters_of_each_layout)
 
 
 def pause_everywhere(harness: ClusterHarness, subject: str) -> None:
@@ -94,7 +94,7 @@ def test_cancel_interrupts_a_running_task_and_names_its_node(harness: ClusterHar
         handle = harness.client.submit("runs", str(folder))
         until(lambda: notes(folder))
         answer = handle.cancel()
-        assert answer.node in harness.addresses
+        assert answer.node in harness.cluster.runner_names
         if answer.state is CancelState.RUNNING:  # the node waits only briefly for the task to stop
             handle.wait(WITHIN_S)
         assert notes(folder) == ["began", "interrupted"]
@@ -110,7 +110,7 @@ def test_a_task_that_ignores_cancellation_keeps_running_until_it_is_killed(
     until(lambda: notes(tmp_path))
     answer = handle.cancel()
     assert answer.state is CancelState.RUNNING
-    assert answer.node in harness.addresses
+    assert answer.node in harness.cluster.runner_names
     until(lambda: handle.status().state is TaskState.RUNNING)  # nodes exchange their running tasks once per second
     handle.cancel(kill=True)
     handle.wait(WITHIN_S)
@@ -168,8 +168,9 @@ def test_an_async_group_yields_results_and_an_async_handle_cancels(harness: Clus
     assert asyncio.run(session()) == (TaskCounts(done=2), {2, 4}, True)
 
 
-def test_a_task_of_a_dead_node_is_cancelled_once_its_session_is_closed(harness: ClusterHarness, tmp_path: Path) -> None:
+def test_a_task_of_a_dead_node_is_cancelled_once_its_session_is_closed(clusters: Clusters, tmp_path: Path) -> None:
     """The task runs without a claim, so only the end of its node's session proves that it has stopped."""
+    harness = ClusterHarness(clusters)
     handle = harness.client.submit("stubborn", str(tmp_path))
     until(lambda: notes(tmp_path))
     node = until(lambda: handle.status().node)
@@ -179,5 +180,4 @@ def test_a_task_of_a_dead_node_is_cancelled_once_its_session_is_closed(harness: 
     with Client(others, timeout_s=WITHIN_S) as client:
         assert client.cancel([handle.key])[0].state is CancelState.CANCELLED
         client.resume("handler:stubborn")
-    harness.cluster.start_node(node)
     assert notes(tmp_path) == ["began"]

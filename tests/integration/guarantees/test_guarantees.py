@@ -42,8 +42,8 @@ class ClusterHarness:
 
 
 @pytest.fixture(scope="module")
-def harness(module_clusters: Clusters) -> ClusterHarness:
-    return ClusterHarness(module_clusters)
+def harness(clusters_of_each_layout: Clusters) -> ClusterHarness:
+    return ClusterHarness(clusters_of_each_layout)
 
 
 def test_a_successful_exactly_once_task_runs_once_without_a_check(harness: ClusterHarness) -> None:

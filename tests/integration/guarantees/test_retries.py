@@ -48,8 +48,8 @@ class ClusterHarness:
 
 
 @pytest.fixture(scope="module")
-def harness(module_clusters: Clusters) -> ClusterHarness:
-    return ClusterHarness(module_clusters)
+def harness(clusters_of_each_layout: Clusters) -> ClusterHarness:
+    return ClusterHarness(clusters_of_each_layout)
 
 
 def test_a_handler_that_fails_twice_succeeds_at_its_third_attempt(harness: ClusterHarness) -> None:
@@ -72,7 +72,7 @@ def test_the_dead_record_lists_every_attempt(harness: ClusterHarness) -> None:
     starts_s = [began_s for began_s, _ in runs]
     for began_s, next_s, one in zip(starts_s, [*starts_s[1:], time.time()], dead.attempts, strict=True):
         assert began_s - 0.001 <= one.at_ms / 1000 <= next_s
-        assert one.node == "node1"
+        assert [one.node] == harness.cluster.runner_names
 
 
 @pytest.mark.parametrize("after_s", [2.0, 16.0], ids=["in memory", "through a delay tier"])

@@ -38,8 +38,8 @@ def recipe(name: str) -> ModuleType:
 
 
 @pytest.fixture(scope="module")
-def client(module_clusters: Clusters) -> Client:
-    return module_clusters.start(1, MODULES).client
+def client(clusters_of_each_layout: Clusters) -> Client:
+    return clusters_of_each_layout.start(1, MODULES).client
 
 
 @pytest.fixture

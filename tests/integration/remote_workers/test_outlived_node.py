@@ -1,4 +1,4 @@
-"""A remote worker outlives its node. Its claimed task must stop before the task runs anywhere else."""
+"""A worker outlives the only node that it knows. Its claimed task must stop before the task runs anywhere else."""
 
 from __future__ import annotations
 
@@ -46,20 +46,29 @@ def stopped(cluster: Cluster, name: str) -> None:
     os.kill(node["pid"], signal.SIGTERM)
 
 
-@pytest.mark.parametrize("fault", [killed, killed_and_restarted, stopped])
+@pytest.mark.parametrize(
+    ("start_worker", "fault"),
+    [
+        (Cluster.start_worker, killed),
+        *((Cluster.start_remote_worker, fault) for fault in (killed, killed_and_restarted, stopped)),
+    ],
+)
 def test_runs_of_one_order_key_never_overlap(
-    cluster: Cluster, tmp_path: Path, fault: Callable[[Cluster, str], None]
+    cluster: Cluster,
+    tmp_path: Path,
+    start_worker: Callable[[Cluster, str], object],
+    fault: Callable[[Cluster, str], None],
 ) -> None:
     # Given a follower whose worker runs the first of three ordered tasks, and an idle worker on another node
     victim, other = (node.name for node in cluster.client.nodes() if not node.is_leader)
-    cluster.start_worker(victim)
+    start_worker(cluster, victim)
     cluster.until_worker_of(victim)
     with Client(cluster.apis[cluster.names.index(victim)]) as client:  # the other nodes may not know the handler yet
         ordered = client.options(order_key="account")
         keys = [ordered.submit("step", str(tmp_path), number).key for number in range(3)]
     runs = tmp_path / "runs"
     until(lambda: runs.exists() and runs.read_text(), "the first task did not start", WITHIN_S)
-    cluster.start_worker(other)
+    start_worker(cluster, other)
     cluster.until_worker_of(other)
     # When
     fault(cluster, victim)
