@@ -96,7 +96,7 @@ class TaskQueues:
         needs_copy: See `Sweep.needs_copy`.
         copied: See `Sweep.copied`.
         ran: See `Dispatcher.correct`.
-        offered_handlers: See `Borrower.offered_handlers`.
+        untaken: See `Borrower.untaken`.
     """
 
     def __init__(self, ledger: Ledger, node: NodeState, *, cache_bytes: int, first_loan: int) -> None:
@@ -120,7 +120,7 @@ class TaskQueues:
         self.needs_copy = self._sweep.needs_copy
         self.copied = self._sweep.copied
         self.ran = self._dispatcher.correct
-        self.offered_handlers = self._borrower.offered_handlers
+        self.untaken = self._borrower.untaken
 
     def _build_queues(self, cache_bytes: int, first_loan: int) -> None:
         """Build the parts in which tasks wait, and the holds."""

@@ -121,8 +121,6 @@ class FlowThread:
             of its worker pools, and its share of each cluster-wide limit.
     """
 
-    tick_s = TICK_S
-
     def __init__(
         self,
         context: FlowContext,
@@ -249,10 +247,13 @@ class FlowThread:
 
     def _wait_s(self, now: float) -> float:
         """Return how long to wait for an item: one tick, unless the queues or the tasks need a turn sooner."""
-        idle_tick_s = IDLE_TICK_S if now < self._active_at + QUIET_TICK_S else QUIET_TICK_S
         is_busy = len(self._tasks) > len(self._tasks.gathering.outcomes) or self.waiting
-        tick_s = self.tick_s if is_busy else idle_tick_s
-        return self._tasks.wait_s(now, self._queues.wait_s(now, tick_s, self._may_start()))
+        return self._tasks.wait_s(now, self._queues.wait_s(now, self._tick_s(now, bool(is_busy)), self._may_start()))
+
+    def _tick_s(self, now: float, is_busy: bool) -> float:
+        if is_busy:
+            return TICK_S
+        return IDLE_TICK_S if now < self._active_at + QUIET_TICK_S else QUIET_TICK_S
 
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
         """Handle the inbox items, start tasks if there is capacity, and advance the tasks in flight and the queues."""

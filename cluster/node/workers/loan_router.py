@@ -26,6 +26,7 @@ from quorate.cluster.node.dispatch.loans.loan_messages import (
 from quorate.cluster.node.flow.inbox import FlowInbox, PeerMessage
 from quorate.cluster.node.interfaces import Links
 from quorate.cluster.values.log.log_events import Fetched, LogEvent
+from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Handler
 
 NUMBER_BITS = 32  # of a request's number, after the prefix
@@ -54,12 +55,15 @@ class Borrower(Protocol):
 
 @dataclass(slots=True)
 class _Round:
-    """The latest `Offers` of one node, and the prefixes of the agents that have received them."""
+    """The latest `Offers` of one node, less what agents have asked for, and the prefixes of those that have had them."""
 
-    offers: Offers
-    data: bytes
-    handlers: Collection[str]
+    counts: dict[QueueId, int]
+    failed_calls: Sequence[tuple[str, str]]
     told: set[int] = field(default_factory=set)
+
+    def message_for(self, handlers: Collection[str]) -> bytes:
+        queues = [(queue, tasks) for queue, tasks in self.counts.items() if queue.handler in handlers and tasks > 0]
+        return encode_message(Offers(queues, self.failed_calls))
 
 
 class LoanRouter:
@@ -135,24 +139,25 @@ class LoanRouter:
             if (asker := self._agents.get(number >> NUMBER_BITS)) is not None:
                 asker.inbox.put(PeerMessage(peer, data))
             return asker is not None
-        match message := decode_message(data):
-            case Offers(queues=queues):
+        match decode_message(data):
+            case Offers(queues=queues, failed_calls=failed_calls):
                 with self._lock:
-                    latest = self._rounds[peer] = _Round(message, data, {queue.handler for queue, _ in queues})
-                    self._tell(peer, latest, latest.handlers)
+                    latest = self._rounds[peer] = _Round(dict(queues), failed_calls)
+                    self._tell(peer, latest, {queue.handler for queue, _ in queues})
             case Awaited(keys=keys, handlers=handlers):
                 for agent in self._agents.values():
                     if handlers or agent.has_seen(keys):
                         agent.inbox.put(PeerMessage(peer, data))
         return False
 
-    def pass_on(self, offered: Callable[[], Mapping[str, Collection[str]]]) -> None:
-        """Offer to further agents what one has not taken. `offered` returns those handlers, by owner."""
-        if len(self._agents) > 1 and (by_owner := offered()):
+    def pass_on(self, first_number: int, untaken: Callable[[], Mapping[str, Mapping[QueueId, int]]]) -> None:
+        """Offer to further agents the tasks that one has not asked for. `untaken` returns their counts, by owner."""
+        if len(self._agents) > 1 and (by_owner := untaken()):
             with self._lock:
-                for peer, handlers in by_owner.items():
-                    if (latest := self._rounds.get(peer)) is not None:
-                        self._tell(peer, latest, [name for name in handlers if name in latest.handlers])
+                for peer, counts in by_owner.items():
+                    if (latest := self._rounds.get(peer)) is not None and first_number >> NUMBER_BITS in latest.told:
+                        latest.counts |= counts
+                        self._tell(peer, latest, {queue.handler for queue, tasks in counts.items() if tasks > 0})
 
     def _tell(self, peer: str, latest: _Round, handlers: Collection[str]) -> None:
         """Send the offers to as few further agents as have these handlers between them."""
@@ -164,7 +169,7 @@ class LoanRouter:
             if agent.is_taking and len(lacking) < len(handlers):
                 latest.told.add(prefix)
                 self._told_at[prefix] = next(self._turns)
-                agent.inbox.put(PeerMessage(peer, _runnable_part(latest, agent.handlers)))
+                agent.inbox.put(PeerMessage(peer, latest.message_for(agent.handlers)))
                 if not (handlers := lacking):
                     return
 
@@ -183,11 +188,3 @@ class _AgentLinks:
 
     def linked(self) -> Collection[str]:
         return {*self._network.linked(), self._address}
-
-
-def _runnable_part(latest: _Round, handlers: Collection[str]) -> bytes:
-    if all(name in handlers for name in latest.handlers):
-        return latest.data
-    return encode_message(
-        latest.offers._replace(queues=[row for row in latest.offers.queues if row[0].handler in handlers])
-    )

@@ -8,7 +8,7 @@ from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dispatch.instructions import Effect, Send
-from quorate.cluster.node.flow.flow_thread import DRAIN_POLL_S, FlowThread
+from quorate.cluster.node.flow.flow_thread import DRAIN_POLL_S, IDLE_TICK_S, QUIET_TICK_S, FlowThread
 from quorate.cluster.node.flow.inbox import FlowInbox, Item, PeerMessage
 from quorate.cluster.node.flow.node_state import FlowContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
@@ -25,8 +25,6 @@ class WorkerFlow(FlowThread):
     Attributes:
         heard_s: When the worker last showed that it is alive. The agent updates it.
     """
-
-    tick_s = 0.25  # the worker reports every change of its room, so nothing has to be polled
 
     def __init__(
         self,
@@ -55,6 +53,11 @@ class WorkerFlow(FlowThread):
         """Wait until only tasks that the worker has are left in flight. Return False at the deadline."""
         return any(len(self._tasks) <= len(self._proxy) for _ in polling(timeout_s, DRAIN_POLL_S))
 
+    def _tick_s(self, now: float, is_busy: bool) -> float:
+        """Sleep longer than a node, because the worker reports each change of its room and there is no index."""
+        has_upkeep = self._permits.account or self._queues.summary.reasons or not self._is_connected
+        return IDLE_TICK_S if is_busy or has_upkeep else QUIET_TICK_S
+
     def _turn(self, items: Sequence[Item], now: float, wall_ms: int) -> None:
         if self._adopted:
             self._adopt(now, wall_ms)
@@ -64,7 +67,7 @@ class WorkerFlow(FlowThread):
         super()._turn(items, now, wall_ms)
         self._proxy.flush(now)
         if any(type(item) is PeerMessage for item in items):
-            self._router.pass_on(self._queues.offered_handlers)
+            self._router.pass_on(self.first_number, self._queues.untaken)
 
     def _carry_out(self, instruction: Effect, now: float) -> None:
         """Fall silent with the worker, so that the owners have taken back their loans by the time its claims end."""

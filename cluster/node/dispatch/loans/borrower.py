@@ -15,7 +15,7 @@ never lends a borrowed task onward.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import count
 
@@ -119,12 +119,9 @@ class Borrower:
                 found[queue.handler, queue.kind] += tasks
         return found
 
-    def offered_handlers(self) -> dict[str, set[str]]:
-        """Return by owner the handlers of the tasks that are on offer, and have not been asked for."""
-        found = {
-            peer: {queue.handler for queue in offers if offers[queue] > 0} for peer, offers in self._offers.items()
-        }
-        return {peer: handlers for peer, handlers in found.items() if handlers}
+    def untaken(self) -> dict[str, Mapping[QueueId, int]]:
+        """Return the offers of the owners whose tasks have not all been asked for."""
+        return {peer: offers for peer, offers in self._offers.items() if any(offers.values())}
 
     def loans(self) -> Collection[int]:
         """Return the numbers of the loans in progress."""

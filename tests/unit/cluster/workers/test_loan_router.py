@@ -56,7 +56,15 @@ def test_an_offer_reaches_the_node_and_the_agent_with_the_fewest_tasks_and_is_pa
     assert len(own.take(0)) == 1
     for expected in ([[], ["a"], []], [[], [], ["a"]], [["a"], [], []], [[], [], []]):
         assert [agent.offered() for agent in agents] == expected
-        router.pass_on(lambda: {"owner": {"a"}})
+        router.pass_on(agents[1].number, lambda: {"owner": {QueueId("a"): 5}})
+
+
+def test_an_offer_is_passed_on_without_the_tasks_that_were_asked_for(router):
+    first, second = Borrower(router, "a", "b"), Borrower(router, "a", "b", task_count=1)
+    offer(router, "a", "b")
+    router.pass_on(first.number, lambda: {"owner": {QueueId("a"): 2, QueueId("b"): 0}})
+    [passed] = second.inbox.take(0)
+    assert decode_message(passed.data).queues == [(QueueId("a"), 2)]
 
 
 def test_equally_busy_agents_take_turns(router):
