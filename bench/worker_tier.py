@@ -1,4 +1,4 @@
-"""Compare handlers on three voters with handlers in three `quorate worker --spread` processes.
+"""Compare handlers on three voters with handlers in three `quorate worker` processes.
 
 Usage: `python -m bench.worker_tier [--json] [--quick]`
 
@@ -12,35 +12,30 @@ import os
 import secrets
 import shutil
 import statistics
-import subprocess
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack
 from functools import partial
-from http import HTTPStatus
-from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
+from bench.harness.running_worker import running_worker
 from bench.ordinary import SLOTS, Figures
 from bench.peers.counting import WAITS
 from bench.peers.steady_submitter import submit_steadily
 from bench.steady import HANDLERS, Load, cpu_s
 from bench.workloads.drain import with_descendants
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.local.free_ports import free_ports
-from quorate.cluster.local.node_command import HOST, QUORATE
 from quorate.consensus import make_authority, make_node_certificate
 
 VOTERS = WORKERS = 3
 # By rate: the warm-up and the measurement. The highest rate is last, because it can leave a backlog.
 PHASES_S = {50: (12.0, 15.0), 10: (2.0, 15.0), 0: (4.0, 6.0), 200: (3.0, 6.0)}
 QUICK_SHARE = 0.15  # of each phase
-READY_S = 30.0
 UNITS = {"rate": "1/s", "cores": "cores", "ms": "ms", "mb": "MB"}  # by a name's last word
 
 Groups = Mapping[str, Sequence[int]]  # process IDs by role
@@ -71,46 +66,14 @@ def at_rate(rate: int, share: float, load: Load, counts: Path, groups: Groups) -
     return found
 
 
-def is_ready(port: int) -> bool:
-    with suppress(OSError), closing(HTTPConnection(HOST, port, timeout=READY_S)) as connection:
-        connection.request("GET", "/readyz")
-        return connection.getresponse().status == HTTPStatus.OK
-    return False
-
-
-@contextmanager
-def running_worker(nodes: str, variables: Mapping[str, str]) -> Iterator[int]:
-    """Yield the process ID of a worker once a node has accepted it."""
-    [port] = free_ports(1)
-    options = ["--node", nodes, "--spread", "--handlers", *HANDLERS, "--probes", f"{HOST}:{port}"]
-    with subprocess.Popen(
-        [*QUORATE, "worker", *options], env={**os.environ, **variables}, stdout=subprocess.DEVNULL
-    ) as worker:
-        try:
-            deadline = time.monotonic() + READY_S
-            while not is_ready(port):
-                if worker.poll() is not None or time.monotonic() > deadline:
-                    raise RuntimeError(f"a worker has exited, or did not connect within {READY_S:g} s")
-                time.sleep(0.05)
-            yield worker.pid
-        finally:
-            worker.terminate()
-
-
 def secure(certs: Path) -> dict[str, str]:
-    """Create a certificate authority and tokens, and return the variables for nodes and workers that use them."""
+    """Create a certificate authority and tokens, and return the variables for nodes that use them."""
     make_authority(certs)
     token, ca = secrets.token_hex(16), str(certs / "ca.crt")
     (certs / "tokens").touch(0o600)
     (certs / "tokens").write_text(f"operate bench {token}\n")
-    os.environ.update(QUORATE_CA=ca, QUORATE_TOKEN=token)  # for the clients in this process
-    return {
-        "QUORATE_TLS_DIR": str(certs),
-        "QUORATE_API_TLS": "1",
-        "QUORATE_API_TOKENS": str(certs / "tokens"),
-        "QUORATE_WORKERS_CA": ca,
-        "QUORATE_WORKERS_TOKEN": secrets.token_hex(16),
-    }
+    os.environ.update(QUORATE_CA=ca, QUORATE_TOKEN=token)  # for the clients in this process, and the workers
+    return {"QUORATE_TLS_DIR": str(certs), "QUORATE_API_TLS": "1", "QUORATE_API_TOKENS": str(certs / "tokens")}
 
 
 def of_layout(directory: Path, workers: int, share: float) -> Figures:
@@ -118,17 +81,12 @@ def of_layout(directory: Path, workers: int, share: float) -> Figures:
     (counts := directory / "counts").mkdir(parents=True)
     variables = secure(directory / "certs")
     variables |= {"QUORATE_ACKS": "all", "BENCH_COUNTS": str(counts), "BENCH_SLOTS": str(SLOTS // VOTERS)}
-    addresses: list[str] = []
-    by_node: dict[str, dict[str, str]] = {}
 
     def prepare(nodes: Sequence[dict[str, Any]]) -> None:
         plan = directory / "nodes" / "cluster.json"
         state = json.loads(plan.read_text())
-        for node, port in zip(state["nodes"], free_ports(len(nodes)), strict=True):
+        for node in nodes:
             make_node_certificate(directory / "certs", node["peer"])
-            if workers:
-                addresses.append(f"{HOST}:{port}")
-                by_node[node["name"]] = {"QUORATE_WORKERS_LISTEN": addresses[-1]}
         if workers:  # a local cluster without handlers would get the demo handlers
             plan.write_text(json.dumps(state | {"handlers": []}))
 
@@ -141,13 +99,15 @@ def of_layout(directory: Path, workers: int, share: float) -> Figures:
             broker.start(),
             nodes=VOTERS,
             environment=variables,
-            environment_by_node=by_node,
             prepare=prepare,
         )
         up = stack.enter_context(cluster)
+        apis = (node["api"] for node in up.nodes)
         groups = {
             "voters": [int(node["pid"]) for node in up.nodes],
-            "workers": [stack.enter_context(running_worker(",".join(addresses), variables)) for _ in range(workers)],
+            "workers": [
+                stack.enter_context(running_worker(["--api", next(apis)], HANDLERS, variables)) for _ in range(workers)
+            ],
             "broker": [broker.pid or 0],
         }
         load = partial(submit_steadily, partial(up.client.submit, "steady"))

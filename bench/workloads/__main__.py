@@ -1,9 +1,10 @@
 """Compare a node that has default settings with the best pool of a fixed size, on real work.
 
-Usage: `python -m bench.workloads [--json] [--quick] [--only NAME ...]`
+Usage: `python -m bench.workloads [--json] [--quick] [--on-worker] [--only NAME ...]`
 
 Each workload runs on a new node, and in plain pools of several sizes. Successful tasks are counted from ten seconds
-after a cold start. With `--quick`, only the size that is expected to be best is tried.
+after a cold start. With `--quick`, only the size that is expected to be best is tried. With `--on-worker`, one
+`quorate worker` is compared with the node instead.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from bench.harness.backlog import bench_broker
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
+from bench.harness.running_worker import running_worker
 from bench.workloads.catalog import CORES, MEMORY_MB, MIXED_S, WORKLOADS, Workload
 from quorate.cluster.local.free_ports import free_ports
 from quorate.executor.running.worker_process.process_tree import resident_bytes
@@ -122,7 +124,13 @@ def best_pool(workload: Workload, directory: Path, *, is_quick: bool) -> Measure
 
 
 def on_node(
-    workloads: Sequence[Workload], seconds: float, kafka: str, directory: Path, *, is_tuned: bool = False
+    workloads: Sequence[Workload],
+    seconds: float,
+    kafka: str,
+    directory: Path,
+    *,
+    is_tuned: bool = False,
+    on_worker: bool = False,
 ) -> tuple[list[Measured], Figures]:
     """Run the workloads on one node, and short tasks too if there are several. Also return further figures."""
     # The first two settings do not affect the pools, and the third stands for the limit of a container.
@@ -132,9 +140,14 @@ def on_node(
     logs = [Log(directory / f"{workload.handler}.log") for workload in workloads]
     short_log, memory_bytes = Log(directory / "short.log").path, list[int]()
     modules = [real_handlers.__name__]
-    cluster = running_cluster(directory / "node", modules, kafka, nodes=1, workers=CORES, environment=settings)
-    with http_server() as server, cluster as running:
-        client, node = running.client, psutil.Process(running.nodes[0]["pid"])
+    cluster = running_cluster(
+        directory / "node", () if on_worker else modules, kafka, nodes=1, workers=CORES, environment=settings
+    )
+    with http_server() as server, cluster as running, contextlib.ExitStack() as stack:
+        client, pid = running.client, running.nodes[0]["pid"]
+        if on_worker:
+            pid = stack.enter_context(running_worker(["--api", running.nodes[0]["api"]], modules, settings))
+        node = psutil.Process(pid)
         for workload, log in zip(workloads, logs, strict=True):
             client.pause(f"handler:{workload.handler}")
             client.submit_many(workload.handler, [(f"{server}/{workload.service}/0", str(log.path))] * workload.tasks)
@@ -176,16 +189,9 @@ def mixed(kafka: str, directory: Path) -> Figures:
     pools = in_pools([(workload, workload.mixed_size) for workload in workloads], MIXED_S, directory)
     tuned, _ = on_node(workloads, MIXED_S, kafka, directory, is_tuned=True)
     results, figures = on_node(workloads, MIXED_S, kafka, directory)
-
-    def mean_share(others: Sequence[Measured]) -> float:
-        pairs = zip(results, others, strict=True)
-        return statistics.geometric_mean(
-            (1 + MIXED_S * one.per_s) / (1 + MIXED_S * other.per_s) for one, other in pairs
-        )
-
     return {
-        "share_of_tuned_node": figure([mean_share(tuned)], "", TARGET),
-        "share_of_pools": figure([mean_share(pools)], "", TARGET),
+        "share_of_tuned_node": figure([mean_share(results, tuned, MIXED_S)], "", TARGET),
+        "share_of_pools": figure([mean_share(results, pools, MIXED_S)], "", TARGET),
         **{
             f"{name}_per_s_{where}": figure([measured.per_s], "1/s")
             for name, *row in zip(named, results, tuned, pools, strict=True)
@@ -195,19 +201,38 @@ def mixed(kafka: str, directory: Path) -> Figures:
     }
 
 
+def worker_beside_node(name: str, kafka: str, directory: Path) -> Figures:
+    workloads = [each for each in WORKLOADS.values() if each.mixed_size] if name == "mixed" else [WORKLOADS[name]]
+    seconds = MIXED_S if name == "mixed" else workloads[0].seconds
+    node, _ = on_node(workloads, seconds, kafka, directory)
+    worker, figures = on_node(workloads, seconds, kafka, directory, on_worker=True)
+    return {
+        "share_of_node": figure([mean_share(worker, node, seconds)], "", TARGET),
+        "tasks_per_s": figure([sum(each.per_s for each in worker)], "1/s"),
+        **figures,
+    }
+
+
+def mean_share(results: Sequence[Measured], others: Sequence[Measured], seconds: float) -> float:
+    pairs = zip(results, others, strict=True)
+    return statistics.geometric_mean((1 + seconds * one.per_s) / (1 + seconds * other.per_s) for one, other in pairs)
+
+
 def main() -> None:
     parser, names = bench_options(__doc__), [*WORKLOADS, "mixed"]
     parser.add_argument("--only", nargs="+", choices=names, default=names, metavar="NAME")
+    parser.add_argument("--on-worker", action="store_true")
     options = parser.parse_args()
     directory, figures = disk_directory(options.directory), Figures()
     try:
         with bench_broker(options.directory) as kafka:
             for name in options.only:
-                found = (
-                    mixed(kafka, directory)
-                    if name == "mixed"
-                    else alone(WORKLOADS[name], kafka, directory, is_quick=options.quick)
-                )
+                if options.on_worker:
+                    found = worker_beside_node(name, kafka, directory)
+                elif name == "mixed":
+                    found = mixed(kafka, directory)
+                else:
+                    found = alone(WORKLOADS[name], kafka, directory, is_quick=options.quick)
                 figures |= {f"{name}_{field}": value for field, value in found.items()}
                 print(f"{name}: {next(iter(found.values()))['median']:.2f}", file=sys.stderr)
     finally:
