@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -14,6 +14,7 @@ from quorate.cluster.kafka.queries.record_keys import has_had_records
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.log.legacy_topics import PARKED_SUFFIX
 from tests.chaos.upgrades.versioned_node import VersionedNode, shared_release
+from tests.commands import Command
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -118,6 +119,27 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
         assert client.options(debounce_key="open").submit("at_least_once", *call).key == burst
         client.resume("tenant:frozen")
         assert_each_runs_once(client, [*keys, *added, *paused, *dependents, burst], effects)
+
+
+@pytest.mark.parametrize("release", ["0.6"])
+def test_a_worker_waits_until_the_last_node_is_upgraded(
+    release: str, members: list[VersionedNode], tmp_path: Path
+) -> None:
+    for member, version in zip(members, ("today", "today", release), strict=True):
+        member.start(version)
+    apis, log = ",".join(member.api for member in members), tmp_path / "worker.log"
+    worker = Command("worker", "--api", apis, "--handlers", "tests.integration.remote_workers.held_handlers", log=log)
+    with closing(worker), Client(apis, timeout_s=WITHIN_S) as client, Client(members[0].api) as upgraded:
+        await_ready(client, members)
+        refusals = [f"{member.api}: the cluster has nodes that are older than version 0.7" for member in members]
+        eventually(lambda: all(each in log.read_text() for each in refusals), members)
+        assert upgraded.workers() == []
+
+        members[-1].stop()
+        members[-1].start()
+
+        eventually(lambda: any(each.ready for each in upgraded.workers()), members)
+        assert upgraded.submit("echo", 7).result(WITHIN_S) == 7
 
 
 @pytest.mark.parametrize("release", ["0.3"])

@@ -189,6 +189,21 @@ def test_large_tasks_reach_a_worker(cluster):
     assert [handle.result(WITHIN_S) for handle in [cluster.client.submit("echo", each) for each in values]] == values
 
 
+@pytest.mark.slow
+def test_all_of_10_000_handlers_are_known_on_every_node(clusters, tmp_path):
+    source = "from quorate import handler\nfor n in range(10_000): handler(name=f'h{n}')((lambda n: lambda: n)(n))\n"
+    (tmp_path / "many.py").write_text(source)
+    cluster = clusters.plan(2, ["many"], handlers_on="workers")
+    cluster.up()
+    cluster.start_worker(options=["--preload"], PYTHONPATH=str(tmp_path))
+    cluster.until_workers(1)
+
+    for client in map(cluster.connect, cluster.apis):
+        assert [client.submit(name).result(WITHIN_S) for name in ("h0", "h9999")] == [0, 9999]
+        with pytest.raises(Refused, match="h9999"):
+            client.submit("h9999", "an argument that it does not take")
+
+
 def test_a_worker_needs_the_role_and_follows_a_rotation_of_its_token(clusters, tmp_path, monkeypatch):
     # Given a worker that has only the API's address and a token file
     tokens, own = tmp_path / "tokens", tmp_path / "own"
