@@ -30,7 +30,7 @@ class RunAdopted:
     """A worker has moved here with a run that its previous host started, and that may have ended since.
 
     Send this only while the ledger has the claim `attempt` of `session`, and only after `SessionOpened`. `is_stopped`
-    says that the run was told to stop.
+    is true if the run was being interrupted.
     """
 
     record: Record
