@@ -15,6 +15,7 @@ from contextlib import suppress
 from typing import assert_never
 
 from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.values.timings import KILL_AFTER_S, LEASE_MARGIN_S
 from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.protocol import FromWorker, Reply, Report, ToWorker, WorkerStatus
 from quorate.cluster.worker.health import HandedBack
@@ -22,8 +23,6 @@ from quorate.cluster.worker.held_runs import HeldRuns, returned
 from quorate.cluster.worker.rooms import Rooms
 from quorate.executor import Executor, ExecutorFull, ExecutorStopped, Outcome, Progress, Status, Task
 
-LEASE_MARGIN_S = 2.0  # as on a node: the time before the lease ends in which to interrupt runs and then kill them
-KILL_AFTER_S = 1.0
 BEATS_MAX = 50  # an older one would give a lease that has ended
 LOOK_S = 0.1  # under a backlog, the room is examined this often, because the executor does not report every change
 CLOCK_ERROR_MS = 1000  # a smaller difference to the host's wall clock is taken for the delay of the message

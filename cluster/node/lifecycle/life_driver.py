@@ -70,11 +70,9 @@ from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_topic
+from quorate.cluster.values.timings import KILL_AFTER_S, LEASE_MARGIN_S
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer
 from quorate.executor import Answer, ExecutorFull, ExecutorStopped, Outcome, Status, Task
-
-LEASE_MARGIN_S = 2.0  # time before the lease ends in which to interrupt runs and then kill them
-KILL_AFTER_S = 1.0  # how long an interrupted run may continue before it is killed
 
 ToStore = StoreResults | Failures | Undecodable | Hook
 
