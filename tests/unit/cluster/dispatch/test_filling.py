@@ -71,6 +71,14 @@ def test_the_tasks_of_a_failed_call_do_not_wait_again(node: OneNode, rule: str) 
     assert delivered(node.dispatch(100)) == 1
 
 
+def test_the_tasks_of_a_failed_call_do_not_wait_again_on_a_borrower(node: OneNode) -> None:
+    owner = OneNode()
+    retry = Envelope(handler="bulk", arguments=b"", after=1, options={FAILURES: {SHARED: 1}})
+    owner.append([(encode_key(1), header_of(BULK) + encode_envelope(retry))])
+    node.receive(messages(Offers, owner.run(0.1))[-1])
+    assert [ask.tasks for ask in messages(Ask, node.dispatch(100))] == [1]
+
+
 def test_a_batch_that_is_filling_is_not_offered_to_other_nodes(node: OneNode) -> None:
     node.submit(BULK)
     node.dispatch(100)

@@ -35,7 +35,9 @@ LOAN = Loan(1, 0, TOPIC, 0, [7], [encode_key(99)], [b"value"])
 SMALL, QUEUES = st.integers(0, 4), st.sampled_from([A, B])
 OFFSETS = st.lists(SMALL, max_size=3)
 MESSAGES = st.one_of(
-    st.builds(Offers, st.lists(st.tuples(QUEUES, SMALL), max_size=2)),
+    st.builds(
+        Offers, st.lists(st.tuples(QUEUES, SMALL), max_size=2), st.lists(st.tuples(st.text(), st.text())).map(tuple)
+    ),
     st.builds(Ask, SMALL, QUEUES, st.integers(1, 4)),
     st.builds(Settle, SMALL, OFFSETS, OFFSETS),
     st.builds(Holding, OFFSETS),
