@@ -75,7 +75,7 @@ def test_the_tasks_of_a_failed_call_do_not_wait_again_on_a_borrower(node: OneNod
     owner = OneNode()
     retry = Envelope(handler="bulk", arguments=b"", after=1, options={FAILURES: {SHARED: 1}})
     owner.append([(encode_key(1), header_of(BULK) + encode_envelope(retry))])
-    node.receive(messages(Offers, owner.run(0.1))[-1])
+    node.receive(messages(Offers, owner.run(0.3))[-1])
     assert [ask.tasks for ask in messages(Ask, node.dispatch(100))] == [1]
 
 
