@@ -94,7 +94,7 @@ def test_printed_lines_reach_the_tasks_output_and_a_handler_of_celerys_logger(cl
 
 def test_the_log_lines_of_a_task_have_its_celery_id(cluster, store, capfd):
     result = store.add.apply_async([20, 22], queue="logged")
-    with cluster.remote_worker("logged"):
+    with cluster.remote_worker("logged", STORE_NODE="logging"):
         assert outcome(result) == 42
     lines = [line for line in capfd.readouterr().err.splitlines() if f"alias={result.id} " in line]
     assert [line.partition(result.id)[2] for line in lines] == [" adding", " adding 20 and 22"]
