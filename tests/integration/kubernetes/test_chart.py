@@ -88,8 +88,9 @@ def test_workers_get_the_api_addresses_and_one_token_file_with_the_worker_role()
     assert roles[data["worker"]] is Role.WORKER
 
 
-def test_values_without_connect_need_nothing_that_images_and_secrets_before_0_7_lack():
-    resources = render(EXAMPLE, "--set", "workers.shop.connect=null")
+def test_values_without_connect_need_nothing_that_images_and_secrets_before_0_7_lack(tmp_path):
+    (tmp_path / "values.yaml").write_text(EXAMPLE.read_text().replace("    connect: api\n", ""))
+    resources = render(tmp_path / "values.yaml")
     workers = resources["Deployment", "quorate-workers-shop"]
     assert secrets_of(pod_of(workers)) == ({"ca.crt"}, {"submit", "workers"})
     assert options_of(workers)["--node"].endswith(":7003")

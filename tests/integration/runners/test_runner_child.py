@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+import msgpack
 import pytest
 
 from quorate.executor import Sample, decode_value
@@ -29,7 +30,7 @@ def runner(start_runner: Callable[..., Runner]) -> Runner:
 def test_hello_names_the_form_and_every_handler(runner: Runner) -> None:
     kind, protocol, form, handlers = runner.await_message("hello")
     assert (kind, protocol, form) == ("hello", PROTOCOL, "process")
-    assert {"add", "async_add"} <= {fields[0] for fields in handlers}
+    assert {"add", "async_add"} <= {fields[0] for fields in msgpack.unpackb(handlers)}
 
 
 def test_worker_reports_results_errors_and_invalid_calls(runner: Runner) -> None:
