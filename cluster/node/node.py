@@ -10,7 +10,7 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
@@ -24,12 +24,15 @@ from quorate.cluster.node.recovery.founding import voters_to_join
 from quorate.cluster.node.recovery.markers import why_outdated
 from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
-from quorate.cluster.node.workers.worker_service import Authorize, worker_service, wrong_token
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
-from quorate.executor.internal_api import Access, needs_linux
+from quorate.executor.internal_api import needs_linux
+
+if TYPE_CHECKING:
+    from quorate.cluster.node.workers.worker_service import Authorize
+    from quorate.executor.internal_api import Access
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05
@@ -132,9 +135,13 @@ class Node(NodeApi):
 
     def worker_service(self, authorize: Authorize) -> Any:
         """Return the gRPC service to which workers connect. For internal use."""
+        from quorate.cluster.node.workers.worker_service import worker_service  # imported late, because it loads gRPC
+
         return worker_service(self._core.workers, authorize)
 
     def _service_for(self, access: Access) -> Any:
+        from quorate.cluster.node.workers.worker_service import wrong_token
+
         return self.worker_service(partial(wrong_token, access))
 
     def _find_voters(self) -> Sequence[str]:

@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
 from quorate.cluster.values.errors import Refused, SettingsError
@@ -29,7 +30,10 @@ from quorate.executor import (
     of_libraries,
     of_services,
 )
-from quorate.executor.internal_api import Access, PluginDirectory, entry_points
+from quorate.executor.internal_api import PluginDirectory, entry_points
+
+if TYPE_CHECKING:
+    from quorate.executor.rpc import Access
 
 
 def sources_of(settings: NodeSettings) -> list[Source]:
@@ -88,7 +92,7 @@ class NodeHandlers:
         settings = self._settings
         if settings.workers_listen is None:
             return
-        from quorate.executor.rpc import read_token  # imported only if remote workers are used
+        from quorate.executor.rpc import Access, read_token  # imported only if remote workers are used
 
         token_file = settings.workers_token_file
         access = Access(token=None if token_file else read_token(None), token_file=token_file)

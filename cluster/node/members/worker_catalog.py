@@ -15,7 +15,6 @@ from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, Hand
 from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.values.workers.manifest import Manifest, decode_manifest, names_in
 from quorate.executor import Handler, HandlerError
-from quorate.executor.internal_api import source_name_of
 
 _log = logging.getLogger(__name__)
 
@@ -51,6 +50,8 @@ class WorkerCatalog:
 
     def source_name(self, manifest: Manifest) -> str:
         """Return the name under which operators list and disable the workers that have a manifest."""
+        from quorate.executor.internal_api import source_name_of  # imported late, because it loads gRPC
+
         if (name := self._source_names.get(manifest.digest)) is None:
             name = self._source_names[manifest.digest] = source_name_of(manifest.handlers.values())
         return name
