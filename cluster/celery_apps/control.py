@@ -1,6 +1,6 @@
 """Celery's remote control, purges and queue lengths, in terms of the cluster's API. It runs in the caller's process.
 
-A *revocation* is an idempotency key, which each worker looks up before it runs a message. It therefore survives any
+A *revocation* is an idempotency key, which a node looks up when it dispatches a message. It therefore survives any
 restart, and also stops a message that is published later, such as the next step of a chain.
 """
 
@@ -15,18 +15,11 @@ from kombu.matcher import match
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.inspection import INSPECTIONS, Inspection, message_of
-from quorate.cluster.celery_apps.messages import (
-    ENDED,
-    REVOCATION,
-    handler_of,
-    id_revocation,
-    revocations_of,
-    split_handler,
-    stamp_revocations,
-)
+from quorate.cluster.celery_apps.messages import ENDED, REVOCATION, handler_of, split_handler
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.client.submitting.submit_errors import accepted
+from quorate.cluster.values.celery_revocations import id_revocation, revocations_of, stamp_revocations
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask, TaskState
 from quorate.executor import decode_arguments

@@ -6,7 +6,7 @@ call's `args` and `kwargs`, for operators, and the message itself under the keyw
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -103,21 +103,3 @@ def priority_of(number: int, default: int | None, *, is_zero_highest: bool) -> s
     if number == default or (default is None and number < 5):
         return "normal"
     return "high" if (number < (default or 0)) == is_zero_highest else "low"
-
-
-def id_revocation(task_id: object) -> str:
-    """Return the idempotency key that exists while a Celery ID is revoked."""
-    return f"celery-revoked:{task_id}"
-
-
-def stamp_revocations(stamps: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the same for each value of these stamped headers."""
-    for header, values in stamps.items():
-        for value in values if isinstance(values, list | tuple) else [values]:
-            yield f"celery-revoked-stamp:{header}={value}"
-
-
-def revocations_of(message: Message) -> list[str]:
-    """Return the idempotency keys that would revoke this message."""
-    headers = message["headers"]
-    return [id_revocation(headers["id"]), *stamp_revocations(headers.get("stamps") or {})]

@@ -17,17 +17,10 @@ from celery.worker import state
 from kombu.serialization import prepare_accept_content
 
 from quorate.cluster.celery_apps.broker import Broker
-from quorate.cluster.celery_apps.messages import (
-    INHERITED_OPTIONS,
-    IS_DUPLICATE,
-    OPTIONS,
-    Message,
-    handler_of,
-    revocations_of,
-    task_of,
-)
+from quorate.cluster.celery_apps.messages import INHERITED_OPTIONS, IS_DUPLICATE, OPTIONS, Message, handler_of, task_of
 from quorate.cluster.celery_apps.time_limits import HardTimeLimit, time_limits
 from quorate.cluster.celery_apps.transport import intercept
+from quorate.cluster.values.celery_revocations import NOT_REVOKED, REVOKED, revocations_of
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.executor import Context, Guarantee, RetryLater
 from quorate.executor.internal_api import (
@@ -123,6 +116,9 @@ class TaskRun:
             self._fail(self._error)
 
     def _is_revoked(self) -> bool:
+        """Return the node's verdict. Nodes of version 0.6 send none, so the cluster's API is asked instead."""
+        if self._context.metadata in (REVOKED, NOT_REVOKED):
+            return self._context.metadata == REVOKED
         try:
             return any(map(self._queued.broker.client.find_unique, revocations_of(self._message)))
         except Unavailable as error:

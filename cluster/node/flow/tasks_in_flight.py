@@ -15,6 +15,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain, islice
 from operator import attrgetter
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.cancels.cancel_reporter import CancelReporter
@@ -42,6 +43,8 @@ from quorate.cluster.node.ordering.task_order import Pair
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.node.retries.retry_record import RetryPlanner
+from quorate.cluster.node.task_status.unique_lookup import key_of_unique
+from quorate.cluster.values.celery_revocations import with_verdicts
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 from quorate.executor import Capacity, ExecutorFull, ExecutorStopped, Guarantee, Outcome, Status, Task
@@ -309,7 +312,7 @@ class TasksInFlight:
         ) + runs
         while runs and not self.is_stopping:
             try:
-                self._executor.offer(runs[:OFFER_TASKS_MAX])
+                self._executor.offer(with_verdicts(runs[:OFFER_TASKS_MAX], self._key_of_unique))
                 del runs[:OFFER_TASKS_MAX]
                 self._is_executor_full = False
             except ExecutorFull as error:
@@ -323,6 +326,9 @@ class TasksInFlight:
                     raise
         if runs or returned:  # `runs` is empty by now, unless the node is stopping
             self.ended([Outcome(task.seq, task.key, Status.RETURNED) for task in runs + returned], now)
+
+    def _key_of_unique(self, value: str) -> int:
+        return key_of_unique(self._ledger, value, wall_clock_ms())
 
     def _last_look(self, tasks: list[Task], rules: OperatorRules | None) -> tuple[list[Task], list[Task]]:
         """Split tasks into those that may start, and those that were cancelled, purged or paused, or lack a permit.

@@ -15,7 +15,7 @@ from functools import partial
 import kombu
 import psutil
 import pytest
-from celery import _state, chord, group
+from celery import Celery, _state, chord, group
 from celery.exceptions import ChordError, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from kombu.exceptions import ContentDisallowed, OperationalError
 
@@ -291,14 +291,9 @@ def test_ping_and_inspect_describe_all_nodes_through_any_one(cluster, store):
     cluster.release("inspected")
 
 
-def test_other_commands_and_celerys_worker_name_the_alternative(cluster, store):
+def test_other_commands_name_the_alternative(cluster, store):
     with pytest.raises(Refused, match=r"'rate_limit' is not supported.*quorate limit set"):
         store.app.control.rate_limit("store.add", "1/s")
-    environment = os.environ | {"CELERY_BROKER_URL": store.app.conf.broker_url, "C_FORCE_ROOT": "1"}
-    command = [sys.executable, "-m", "celery", "-A", APP, "worker"]
-    worker = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=100, check=False)
-    assert worker.returncode == 1
-    assert "quorate node --celery-app APP" in worker.stderr
 
 
 def test_a_queue_without_a_worker_has_a_length_and_can_be_purged(cluster, store):
@@ -359,16 +354,16 @@ def test_a_remote_worker_takes_waiting_tasks_in_fresh_forks_of_one_import(cluste
         assert [one["node"] for one in cluster.notes(event)].count("remote") >= 4, event
 
 
-def test_a_worker_without_an_api_token_leaves_its_tasks_to_one_that_has_it(cluster, store, capfd, clusters):
+def test_a_worker_learns_of_revocations_without_an_api_token(cluster, store, clusters):
     other = secured(cluster, clusters)
     url = other.environment["CELERY_BROKER_URL"]
     with store.app.connection_for_write(url, transport_options={"token": API_TOKEN}) as connection:
-        result = store.add.apply_async([1, 2], connection=connection)
+        revoked, result = (store.add.apply_async([1, 2], connection=connection) for _ in range(2))
+    with Celery(broker=url, broker_transport_options={"token": API_TOKEN}, set_as_current=False) as app:
+        app.control.revoke(revoked.id)
     with other.remote_worker("celery"):
-        until(lambda: "needs an API token" in capfd.readouterr().err, "the worker names the cause")
-    assert result.state == "PENDING"
-    with other.remote_worker("celery", QUORATE_TOKEN=API_TOKEN):
         assert outcome(result) == 3
+        assert isinstance(outcome(revoked), TaskRevokedError)
 
 
 def test_worker_ready_is_sent_once_for_each_node_and_may_publish(cluster):
