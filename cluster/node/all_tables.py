@@ -20,7 +20,7 @@ from quorate.consensus import Table
 
 def new_tables() -> list[Table]:
     """Return an empty instance of each table."""
-    orders, permits = OrderTable(), PermitsTable()
+    orders, permits, aliases = OrderTable(), PermitsTable(), AliasTable()
     return [
         LimitsTable(),
         LabelsTable(),
@@ -32,6 +32,7 @@ def new_tables() -> list[Table]:
         orders.bursts,
         permits,
         permits.pauses,
-        AliasTable(),
         WorkersTable(),
+        aliases.changes,
+        aliases,
     ]

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from quorate.cluster.kafka.access.access_check import await_kafka, require_rights
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.node.api.node_api import NodeApi
+from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.members.node_news import NodeNews, encode_news
 from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
@@ -138,6 +139,11 @@ class Node(NodeApi):
         from quorate.cluster.node.workers.worker_service import worker_service  # imported late, because it loads gRPC
 
         return worker_service(self._core.workers, authorize)
+
+    @property
+    def broadcasts(self) -> BroadcastRelay:
+        """The part that serves broadcasts. For internal use."""
+        return self._core.broadcasts
 
     def _service_for(self, access: Access) -> Any:
         from quorate.cluster.node.workers.worker_service import wrong_token

@@ -53,7 +53,10 @@ class Connections:
 
     @contextmanager
     def method(self, address: str, name: str) -> Iterator[Any]:
-        """Yield a node's RPC method, for one call. Raises `Unavailable` if the TLS files have become unusable."""
+        """Yield a node's RPC method, for one call. Raises `Unavailable` if the TLS files have become unusable.
+
+        `name` may also be the full path of another service's method, whose request and response are bytes.
+        """
         with self._lock:
             if address not in self._by_address:
                 self._by_address[address] = self._connect(address)
@@ -62,7 +65,8 @@ class Connections:
             connection.probes += name == PROBE
         has_failed = False
         try:
-            yield connection.channel.unary_unary(HEALTH_CHECK) if name == PROBE else getattr(connection.stub, name)
+            path = HEALTH_CHECK if name == PROBE else name
+            yield connection.channel.unary_unary(path) if path.startswith("/") else getattr(connection.stub, name)
         except grpc.RpcError as error:
             has_failed = is_connection_failure(error)
             raise

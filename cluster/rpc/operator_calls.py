@@ -193,7 +193,7 @@ OF_TENANT = "OfTenant"
 _OF_TENANT = [replace(call, name=call.name + OF_TENANT) for call in _TABLE if call.name + OF_TENANT in METHODS]
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in (*_TABLE, *_OF_TENANT)}
 _APPLICATION_ROLES = {
-    **dict.fromkeys(("Submit", "Reserve", "Cancel"), Role.SUBMIT),
+    **dict.fromkeys(("Submit", "Reserve", "Cancel", "Broadcast"), Role.SUBMIT),
     **dict.fromkeys(("Status", "Wait", "Count"), Role.READ),
     "Work": Role.WORKER,
 }

@@ -9,7 +9,9 @@ from typing import Any
 import grpc
 
 from quorate.cluster.node.api.node_api import NodeApi
+from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.rpc import quorate_pb2_grpc
+from quorate.cluster.server.broadcast_service import broadcast_service
 from quorate.cluster.server.call_threads import CallThreads
 from quorate.cluster.server.deferred_waits import DeferredWaits, WhenFinished
 from quorate.cluster.server.guard import Guard, Refusal
@@ -35,6 +37,7 @@ class ApiServer:
         await_majority: Waits for a Raft quorum, given a timeout, before an operator's change. None without Raft.
         when_finished: The node's method of that name. Without it, each waiting call occupies a thread.
         worker_service: The node's method of that name, or None to accept no workers.
+        broadcasts: The node's attribute of that name, or None to serve no broadcasts.
     """
 
     def __init__(
@@ -47,6 +50,7 @@ class ApiServer:
         await_majority: Callable[[float], None] | None = None,
         when_finished: WhenFinished | None = None,
         worker_service: Callable[[Callable[[Any], Refusal | None]], Any] | None = None,
+        broadcasts: BroadcastRelay | None = None,
     ) -> None:
         self._address = address
         self._guard = guard or Guard()
@@ -62,6 +66,8 @@ class ApiServer:
         self._server.add_generic_rpc_handlers((health_service(is_ready, self._health_thread),))
         if worker_service is not None:
             self._server.add_generic_rpc_handlers((worker_service(self._guard.worker_refusal),))
+        if broadcasts is not None:
+            self._server.add_generic_rpc_handlers((broadcast_service(broadcasts, self._guard),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)
 
     def start(self) -> None:

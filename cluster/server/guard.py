@@ -90,6 +90,10 @@ class Guard:
         """Like `refusal`, for the connection of a worker with this gRPC metadata."""
         return self.refusal("Work", _token_in(metadata))
 
+    def broadcast_refusal(self, metadata: Any) -> Refusal | None:
+        """Like `refusal`, for a call that publishes or receives broadcasts."""
+        return self.refusal("Broadcast", _token_in(metadata))
+
     def refusal(self, call: str, token: str) -> Refusal | None:
         """Return the status code and message that refuse the call, or None if `token` ("" for none) permits it."""
         needed = needed_role(call)

@@ -21,8 +21,8 @@ from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.submitting.unique_lookup import key_of_unique
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
-from quorate.cluster.node.task_status.unique_lookup import key_of_unique
 from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules

@@ -56,12 +56,24 @@ def with_verdicts(tasks: list[Task], exists: Callable[[str], object]) -> list[Ta
 
 def _with_verdict(task: Task, exists: Callable[[str], object]) -> Task:
     try:
-        text, _body = decode_arguments(task.arguments)[1][CELERY_MESSAGE]
-        revocations = revocations_of(json.loads(text, object_hook=_unwrapped))
+        revocations = revocations_of(_without_body(task.arguments))
     except _MALFORMED:
         return task  # the task is not Celery's, or its worker reports the defect
     is_revoked = any(exists(each) for each in revocations if _is_unicode(each))
     return task._replace(metadata=REVOKED if is_revoked else NOT_REVOKED)
+
+
+def is_first_publish(handler: str, arguments: bytes) -> bool:
+    """Return whether a task has a Celery message that is not a retry, so that its Celery ID is probably new."""
+    try:
+        return "@" in handler and not _without_body(arguments)["headers"].get("retries")
+    except _MALFORMED:
+        return False
+
+
+def _without_body(arguments: bytes) -> Any:
+    text, _body = decode_arguments(arguments)[1][CELERY_MESSAGE]
+    return json.loads(text, object_hook=_unwrapped)
 
 
 def _unwrapped(value: dict[str, Any]) -> object:

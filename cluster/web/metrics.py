@@ -59,6 +59,7 @@ DISPATCH_COUNTERS = {
         "Waiting tasks copied to the end of the log to free disk space.",
     ),
     "reread_bytes": ("quorate_reread_bytes", "Bytes read from Kafka again because task bodies were not cached."),
+    "broadcasts_dropped": ("quorate_dropped_broadcasts", "Broadcasts dropped because a listener or node was too slow."),
 }
 CLUSTER = "Cluster-wide: every node reports the same value."
 
@@ -136,6 +137,7 @@ def _node_metrics(node: NodeView) -> Iterator[Metric]:
     yield _gauge(
         "quorate_dead_open_tasks", f"Dead tasks not yet retried or discarded. {CLUSTER}", counters["dead_open"]
     )
+    yield _gauge("quorate_aliases", f"Aliases and Celery IDs in the ledger. {CLUSTER}", counters["aliases"])
     yield CounterMetricFamily(
         "quorate_double_effects",
         f"Runs that may have duplicated an effect. {CLUSTER}",

@@ -190,6 +190,7 @@ def _serve(
         await_majority=running.await_majority,
         when_finished=running.when_finished,
         worker_service=running.worker_service,
+        broadcasts=running.broadcasts,
     )
     web = _web_server(settings, timings, running, guard) if settings.probes else None
     try:

@@ -21,7 +21,7 @@ from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.schedules.schedules import Schedules
-from quorate.cluster.node.submitting.aliases import AliasTable
+from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.jobs import Jobs
@@ -39,7 +39,7 @@ class ApiComponents:
     ledger_directory: LedgerDirectory
     topic_ownership: TopicOwnership
     submits: Submits
-    aliases: AliasTable
+    aliases: AliasKeeper
     tasks: NodeTasks
     cancels: Cancels
     jobs: Jobs

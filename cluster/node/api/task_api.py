@@ -9,9 +9,11 @@ from collections.abc import Callable, Sequence
 
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.components import ApiComponents
-from quorate.cluster.node.task_status.unique_lookup import key_of_unique
+from quorate.cluster.node.submitting.unique_lookup import key_of_unique
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Cancellation, NewTask, OutputView, Submitted, TaskCounts, TaskStatus
+
+NO_QUORUM = "no quorum responded in time: try again"
 
 
 class TaskApi:
@@ -107,15 +109,17 @@ class TaskApi:
         Raises:
             Unavailable: No quorum responded in time.
         """
-        self._catch_up(timeout_s)
-        return self._components.aliases.key_of(alias)
+        try:
+            return self._components.aliases.key_of(alias, timeout_s)
+        except TimeoutError:
+            raise Unavailable(NO_QUORUM) from None
 
     def _catch_up(self, timeout_s: float) -> None:
         """Update this node's replica of the ledger, because another node may just have accepted a task."""
         try:
             self._components.ledger.barrier(timeout_s=timeout_s)
         except TimeoutError:
-            raise Unavailable("no quorum responded in time: try again") from None
+            raise Unavailable(NO_QUORUM) from None
 
     def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         """Count tasks by state.

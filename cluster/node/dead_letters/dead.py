@@ -45,8 +45,9 @@ from quorate.cluster.node.dependencies.links import Keys, link_value, retry_link
 from quorate.cluster.node.dependencies.verdict import awaiting_retries
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.members.other_nodes import OtherNodes
+from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.aliases import AliasRow
-from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_aliases, bind_and_store
+from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Exhausted, RecordError, Refused, Unavailable
@@ -102,6 +103,7 @@ class DeadTasks:
         submits: Submits,
         producer: TaskProducer,
         others: OtherNodes,
+        aliases: AliasKeeper,
     ) -> None:
         self._kafka = kafka
         self._topic = topic
@@ -110,6 +112,7 @@ class DeadTasks:
         self._submits = submits
         self._producer = producer
         self._others = others
+        self._aliases = aliases
         self._lock = threading.Lock()
         self._counters = {"dead_retried": 0, "dead_discarded": 0}
 
@@ -303,7 +306,7 @@ class DeadTasks:
             for (one, _, _), result in zip(retries, stored, strict=True)
             if one.alias and result.error is None
         ]
-        alias_error = assign_aliases(self._ledger, aliases, deadline)
+        alias_error = self._aliases.assign(aliases, deadline)
         settled, views = [], []
         for (one, _, _), result in zip(retries, stored, strict=True):
             if alias_error and one.alias and result.error is None:
@@ -352,6 +355,10 @@ class DeadTasks:
                     (self._topic, encode_key(one.view.key) if one.view.key else b"", encode_settlement(settlement))
                 )
             reasons += self._producer.produce_many(records, timeout_s=seconds_left(deadline), partition=partition)
+        if verb is Verb.DISCARD:  # a retry has taken the alias over
+            discarded = (one for (one, _), reason in zip(settled, reasons, strict=True) if reason is None)
+            rows = [AliasRow(one.alias, one.view.key, 0) for one in discarded if one.alias and one.view.key]
+            self._aliases.release(rows, deadline)
         stored_count = sum(reason is None for reason in reasons)
         with self._lock:
             self._counters["dead_retried" if verb is Verb.RETRY else "dead_discarded"] += stored_count

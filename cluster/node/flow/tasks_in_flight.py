@@ -43,7 +43,7 @@ from quorate.cluster.node.ordering.task_order import Pair
 from quorate.cluster.node.permits.account import Account
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.node.retries.retry_record import RetryPlanner
-from quorate.cluster.node.task_status.unique_lookup import key_of_unique
+from quorate.cluster.node.submitting.unique_lookup import key_of_unique
 from quorate.cluster.values.celery_revocations import with_verdicts
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
@@ -96,6 +96,7 @@ class TasksInFlight:
             history_buffer,
             wake=wake,
             lane_of=self.state.lane,
+            older_than=context.others.older_than,
         )
         self.settled = self._driver.settled
         self.gathering = Gathering(self.life.record)

@@ -27,6 +27,7 @@ from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Routes
@@ -52,7 +53,8 @@ class ApiParts:
         sites = Sites(settings.name, flow, executor, core.workers)
         # Remembers remote workers' handlers across a restart, so that submits are accepted before a worker connects.
         self.absent = AbsentHandlers(settings.data_dir, executor.handlers)
-        submits = _submits(core, kafka, self.absent)
+        aliases = AliasKeeper(settings.listen, ledger, core.aliases, core.others.older_than, core.failed)
+        submits = _submits(core, kafka, self.absent, aliases)
         history = TaskHistory(
             access,
             prefix,
@@ -64,7 +66,9 @@ class ApiParts:
         )
         self.delay_lookup = DelayLookup(access, prefix, running.is_replaced, kafka.watch)  # finds delayed tasks by ID
         delayed = DelayedTasks(access, prefix, ledger, running.is_replaced)  # lists them by due time
-        dead = DeadTasks(access, dead_topic(prefix), ledger, running.results, submits, kafka.durable, core.others)
+        dead = DeadTasks(
+            access, dead_topic(prefix), ledger, running.results, submits, kafka.durable, core.others, aliases
+        )
         stored_tasks = StoredTasks(access, prefix)  # finds the Kafka records of unfinished tasks
         doubts = Doubts(
             ledger, stored_tasks, sites.envelope, kafka.durable, prefix
@@ -106,7 +110,7 @@ class ApiParts:
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(core, local_tasks.reply)
         jobs = Jobs(settings, ledger, running.results)
-        parts_with_counters = (sites, submits, dead, doubts, self.scheduler, scanner, missing, history)
+        parts_with_counters = (sites, submits, dead, doubts, self.scheduler, scanner, missing, history, core.broadcasts)
         self.components = ApiComponents(
             ledger=ledger,
             ledger_directory=LedgerDirectory(
@@ -114,7 +118,7 @@ class ApiParts:
             ),
             topic_ownership=kafka.ownership,
             submits=submits,
-            aliases=core.aliases,
+            aliases=aliases,
             tasks=task_states,
             explanations=TaskInspector(
                 core,
@@ -139,7 +143,7 @@ class ApiParts:
                 sites,
                 submits,
                 why_not_ready=core.why_not_ready,
-                counted=parts_with_counters,
+                counted=(*parts_with_counters, aliases),
                 drain=running.drain,
                 problems=lambda: [*kafka.watch.problems.current(), *kafka.audit.problems()],
                 loss=lambda: kafka.ownership.gate.loss,
@@ -158,7 +162,7 @@ class ApiParts:
         )
 
 
-def _submits(core: LocalParts, kafka: KafkaParts, absent: AbsentHandlers) -> Submits:
+def _submits(core: LocalParts, kafka: KafkaParts, absent: AbsentHandlers, aliases: AliasKeeper) -> Submits:
     settings, ledger, limits, prefix = core.settings, core.ledger, core.limits, core.settings.prefix
     guarantee = Guarantee(settings.guarantee)
     known = KnownHandlers(
@@ -182,4 +186,5 @@ def _submits(core: LocalParts, kafka: KafkaParts, absent: AbsentHandlers) -> Sub
         gate=kafka.ownership.gate,
         older_than=core.others.older_than,
         debounced=debounced,
+        aliases=aliases,
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
+from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
@@ -86,8 +87,9 @@ class LocalParts:
                 self.orders.bursts,
                 self.permits,
                 self.permits.pauses,
-                self.aliases,
                 self.catalog.table,
+                self.aliases.changes,
+                self.aliases,
             ],
             on_failure=failed,
             bind=settings.bound(settings.listen),
@@ -112,6 +114,7 @@ class LocalParts:
         self.handlers = NodeHandlers(settings, self.executor, failed=failed)
         self.others = OtherNodes(self.ledger, self.catalog)
         self.directory = self.others.directory
+        self.broadcasts = BroadcastRelay(self.ledger, failed)
         self.router = LoanRouter(settings.listen, self.ledger, self.inbox)
         self.links: Links = self.router
         self.has_worker = self.router.has_worker

@@ -65,6 +65,7 @@ class Parts:
         # Services are started in this order, and stopped in reverse: first those that use the executor.
         self._services: dict[Service, Start] = {
             kafka.watch: Start.WITH_NODE,
+            self.api.aliases: Start.WITH_NODE,
             running.results: Start.TOPICS_OWNED,
             background.topic_chores: Start.TOPICS_OWNED,
             running.scanner: Start.CAUGHT_UP,
@@ -80,6 +81,7 @@ class Parts:
             kafka.upgrade: Start.WITH_NODE,
             background.housekeeping: Start.WITH_NODE,
             kafka.ownership: Start.WITH_NODE,
+            core.broadcasts: Start.WITH_NODE,
         }
 
     def _is_refused(self, handler: str) -> bool:

@@ -34,7 +34,6 @@ from typing import Any, NamedTuple
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dependencies.links import Link
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
-from quorate.cluster.node.submitting.aliases import AliasRow, alias_commands
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.refusals import STILL_WRITING
 from quorate.consensus import ConsensusError, KeyService
@@ -175,17 +174,6 @@ def store_links(ledger: KeyService, links: Sequence[Link], timeout_s: float) -> 
     answers += ledger.confirm_many([(link.value, link.key) for link in links], timeout_s=timeout_s)
     if error := next((answer for answer in answers if isinstance(answer, Exception)), None):
         raise error
-
-
-def assign_aliases(ledger: KeyService, rows: Sequence[AliasRow], deadline: float) -> str:
-    """Assign the aliases of stored tasks in the ledger. Return why that failed, or ""."""
-    timeout_s = max(0.1, deadline - time.monotonic())
-    try:
-        for future in [ledger.command_future(command, timeout_s=timeout_s) for command in alias_commands(rows)]:
-            future.result(timeout_s)
-    except (ConsensusError, TimeoutError) as error:
-        return why_ledger_failed(ledger, error)
-    return ""
 
 
 def why_ledger_failed(ledger: KeyService, error: Exception) -> str:

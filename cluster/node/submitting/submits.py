@@ -9,7 +9,7 @@
 
 Two options make a task go through the ledger before it is written (`confirmed_store.py`): `unique`, an idempotency key,
 and `order_key`, which makes the tasks that share it run one at a time. Tasks with a `debounce_key` get their key from
-the ledger as they are written (`debounced_store.py`). An `alias` is assigned after the write (`aliases.py`).
+the ledger as they are written (`debounced_store.py`). An `alias` is assigned after the write (`alias_keeper.py`).
 """
 
 from __future__ import annotations
@@ -22,8 +22,9 @@ from dataclasses import replace
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dependencies.links import answer_for_used_up_key
+from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.aliases import AliasRow
-from quorate.cluster.node.submitting.confirmed_store import ToStore, assign_aliases, bind_and_store
+from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.duplicates import link_duplicates
@@ -31,6 +32,7 @@ from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.node.submitting.late_keys import record_late_keys
 from quorate.cluster.node.submitting.routes import Route, Routes
+from quorate.cluster.values.celery_revocations import is_first_publish
 from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_key
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
@@ -67,6 +69,7 @@ class Submits:
         durable_producer: A producer that waits for all replicas.
         gate: Says when tasks may be stored and keys issued. By default, they always may.
         debounced: Stores the tasks that have a debounce key. Without it, they are refused.
+        aliases: Assigns aliases. Without it, tasks that have one are refused.
         older_than: See `OtherNodes.older_than`.
     """
 
@@ -80,10 +83,12 @@ class Submits:
         *,
         gate: KeyGate | None = None,
         debounced: DebouncedSubmits | None = None,
+        aliases: AliasKeeper | None = None,
         older_than: Callable[[str], Collection[str]] = lambda release: (),
     ) -> None:
         self._ledger = ledger
         self._debounced = debounced
+        self._aliases = aliases
         self._producer = producer
         self._prompt_producer = prompt_producer
         self._durable_producer = durable_producer
@@ -132,7 +137,7 @@ class Submits:
             too_early = Submitted(key=0, error=AFTER_NEEDS_UPGRADE, code="unavailable")
             routes = [too_early if task.after else route for task, route in zip(tasks, routes, strict=True)]
         has_aliases = any(task.alias for task in tasks)
-        if has_aliases and self._older_than("0.6"):
+        if has_aliases and not (self._aliases and self._aliases.is_supported):
             too_early = Submitted(key=0, error=ALIAS_NEEDS_UPGRADE, code="unavailable")
             routes = [too_early if task.alias else route for task, route in zip(tasks, routes, strict=True)]
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
@@ -196,13 +201,20 @@ class Submits:
         """Assign the aliases of the stored tasks. If that fails, their submits count as failed, and are repeated.
 
         A duplicate of another task was not stored, so its alias names nothing.
+
+        Only Celery's aliases are gathered, and not all of them. A retry must replace its predecessor whatever the
+        clocks say. A delayed task must not lose its alias, without which its revocation could expire before it is due.
         """
         rows = {
             index: AliasRow(task.alias, answer.key, times_of(task, now_ms)[0] or int(now_ms))
             for index, (task, answer) in enumerate(zip(tasks, answers, strict=True))
             if task.alias and answer.error is None and not (task.unique and answer.was_bound)
         }
-        if why := assign_aliases(self._ledger, list(rows.values()), deadline):
+        may_gather = all(
+            row.due_ms <= now_ms and is_first_publish(tasks[index].handler, tasks[index].arguments)
+            for index, row in rows.items()
+        )
+        if self._aliases and (why := self._aliases.assign(list(rows.values()), deadline, may_gather=may_gather)):
             for index, row in rows.items():
                 key = tasks[index].key or row.key
                 error = f"the alias of task {key} was not stored ({why}): submit it again under the same key"

@@ -15,9 +15,10 @@ LAYERS = (
     ("cluster/kafka/",),
     ("cluster/node/load/", "cluster/node/retries/", "cluster/node/counters.py", "cluster/node/interfaces.py"),
     ("cluster/node/members/", "cluster/node/history/", "cluster/node/descriptions.py"),
-    ("cluster/node/limits/", "cluster/node/ordering/"),
+    ("cluster/node/limits/", "cluster/node/ordering/", "cluster/node/broadcasts/"),
     ("cluster/node/permits/", "cluster/node/dependencies/"),
-    ("cluster/node/handlers/", "cluster/node/lifecycle/", "cluster/node/dispatch/", "cluster/node/submitting/"),
+    ("cluster/node/submitting/",),
+    ("cluster/node/handlers/", "cluster/node/lifecycle/", "cluster/node/dispatch/"),
     ("cluster/node/cancels/", "cluster/node/schedules/", "cluster/node/dead_letters/"),
     ("cluster/node/flow/", "cluster/node/results/"),
     ("cluster/node/workers/",),
@@ -39,6 +40,7 @@ LAYERS = (
     ("cluster/cli/",),
 )
 NODE_CORES = {  # by feature; its other modules are the shell
+    "broadcasts": "exchange listeners peer_links",
     "cancels": "cancel_answer cancelled_tasks cancels_table recent_runs",
     "dead_letters": "bulk_settlement dead_search settled_dead",
     "delays": "clock_watch delay_flow delay_instructions due_heap due_runs key_index",
@@ -59,8 +61,8 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "results": "floors result_index",
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
-    "submitting": "admission aliases call_check debounced_store known_handlers",
-    "task_status": "claim_status counts reason_sentences unique_lookup",
+    "submitting": "admission aliases call_check debounced_store known_handlers unique_lookup",
+    "task_status": "claim_status counts reason_sentences",
     "workers": "adoption",
 }
 CORES = (

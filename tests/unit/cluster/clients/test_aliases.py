@@ -2,14 +2,29 @@
 
 from __future__ import annotations
 
+from itertools import permutations
 from types import SimpleNamespace
 
 import msgpack
 import pytest
 
-from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_6
+from quorate.cluster.node.members.cluster_version import LINK_PROTOCOL_0_6, LINK_PROTOCOL_0_7
 from quorate.cluster.node.submitting import aliases
-from quorate.cluster.node.submitting.aliases import DEAD_KEPT_MS, KEPT_MS, OPCODE, AliasRow, AliasTable, alias_commands
+from quorate.cluster.node.submitting.aliases import (
+    CHANGES_OPCODE,
+    CLOCK_SKEW_MS,
+    DEAD_KEPT_MS,
+    DEAD_PER_SHARD_MAX,
+    KEPT_MS,
+    OPCODE,
+    AliasRow,
+    AliasTable,
+    Change,
+    alias_commands,
+    change_commands,
+    to_assign,
+    to_offer,
+)
 from quorate.cluster.values.formats.envelope import ALIAS_CHARACTERS_MAX
 from quorate.cluster.values.task_ids import Alias, key_or_alias
 from quorate.consensus import CommandRefused, Outcome
@@ -19,9 +34,74 @@ from quorate.consensus.transport.handshake import PROTOCOL_MAX
 OUTCOMES = {1: None, 2: Outcome.DONE, 3: Outcome.DEAD, 4: Outcome.ABANDONED, 5: Outcome.CANCELLED}
 
 
+def context(now_ms):
+    executed = SimpleNamespace(outcome=lambda key: Outcome.DEAD if key >= 100 else OUTCOMES.get(key))
+    return SimpleNamespace(time_ms=now_ms, executed=executed)
+
+
 def assign(table, rows, now_ms=0):
     for command in alias_commands(rows):
-        table.apply(command, SimpleNamespace(time_ms=now_ms, executed=SimpleNamespace(outcome=OUTCOMES.get)))
+        table.apply(command, context(now_ms))
+
+
+def change(table, how, rows, now_ms=0):
+    for command in change_commands(how, rows):
+        table.changes.apply(command, context(now_ms))
+
+
+@pytest.fixture
+def one_shard(monkeypatch):
+    for module in (aliases, packed_map):
+        monkeypatch.setattr(module, "SHARDS", 1)
+
+
+def test_the_latest_offer_wins_in_any_order():
+    for rows in permutations(AliasRow("a", key, 10 * key) for key in (1, 2, 3)):
+        change(table := AliasTable(), Change.OFFER, rows)
+        assert table.key_of("a") == 3
+
+
+def test_an_offer_replaces_a_known_row_whatever_the_clocks_say():
+    assign(table := AliasTable(), [AliasRow("a", 1, 86_400_000)])
+    change(table, Change.OFFER, [to_offer(AliasRow("a", 2, 10), table.row_of("a"))])
+    assert table.key_of("a") == 2
+
+
+@pytest.mark.parametrize("known_ms", [0, 86_400_000])
+def test_a_late_offer_from_a_fast_clock_does_not_replace_the_retry(known_ms):
+    table, known = AliasTable(), AliasRow("a", 9, known_ms)
+    assign(table, [to_assign(AliasRow("a", 2, 10), known, now_ms=10)])
+    change(table, Change.OFFER, [to_offer(AliasRow("a", 1, CLOCK_SKEW_MS), known)])
+    assert table.key_of("a") == 2
+
+
+def test_a_released_alias_lasts_only_its_hour(one_shard):
+    assign(table := AliasTable(), [AliasRow(name, 3, 0) for name in ("early", "late", "reused")])
+    change(table, Change.RELEASE, [AliasRow("early", 3, 0), AliasRow("reused", 4, 0), AliasRow("unknown", 3, 0)])
+    assert (table.key_of("early"), len(table)) == (3, 3)
+    change(table, Change.RELEASE, [AliasRow("late", 3, 0)], KEPT_MS)
+    assert (table.key_of("reused"), len(table)) == (3, 1)
+
+
+def test_a_shard_keeps_only_its_newest_dead_tasks_once_older_nodes_are_shut_out(one_shard):
+    dead = [AliasRow(f"dead-{key}", key, key) for key in range(100, 110 + DEAD_PER_SHARD_MAX)]
+    assign(table := AliasTable(), [AliasRow("unfinished", 1, 0), *dead])
+    assign(table, [AliasRow("later", 9, 2 * KEPT_MS)], 2 * KEPT_MS)
+    assert len(table) == len(dead) + 2
+    change(table, Change.OFFER, [AliasRow("later", 10, 2 * KEPT_MS + 1)], 2 * KEPT_MS)
+    assert [row for row in dead if table.key_of(row.alias)] == dead[10:]
+    assert table.key_of("unfinished")
+
+
+def test_the_first_change_shuts_out_version_0_6_and_survives_a_snapshot():
+    changes, copy = AliasTable().changes, AliasTable().changes
+    for rest in ([], ["offer"], ["other", []], [[], []], ["release", [["a", 0, 0]]]):
+        with pytest.raises(CommandRefused):
+            changes.apply([CHANGES_OPCODE, *rest], context(0))
+    assert (changes.is_unused, changes.protocol_min) == (True, 0)
+    changes.apply(changes.first_command(), context(0))
+    copy.load(list(changes.freeze()), changes.version)
+    assert copy.protocol_min == LINK_PROTOCOL_0_7
 
 
 @pytest.mark.parametrize(

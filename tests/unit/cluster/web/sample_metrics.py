@@ -51,6 +51,7 @@ NODE = NodeView(
     counters={
         "in_doubt": 2,
         "dead_open": 1,
+        "aliases": 3,
         "double_effects": 0,
         "ledger_entries": 5,
         "ledger_flushes": 4,
