@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import Any, Self
 
+from quorate.cluster.client.broadcasts import Broadcasts
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.handles import TIMEOUT_S
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
@@ -37,8 +38,10 @@ class Broker:
         if "@" in addresses:
             raise SettingsError("the broker URL must not contain credentials: set QUORATE_TOKEN instead")
         own_node = LocalNodeAccess.read(os.environ)
+        listed = filter(None, addresses.split(","))
+        lists_own = own_node is not None and not {own_node.api, own_node.advertised}.isdisjoint(listed)
         return cls(
-            addresses="" if own_node and own_node.api in addresses.split(",") else addresses,
+            addresses="" if lists_own else addresses,
             token=options.get("token", ""),
             ca=str(options.get("ca", "")),
             certificate=str(options.get("certificate", "")),
@@ -49,7 +52,14 @@ class Broker:
     @property
     def client(self) -> Client:
         """The client for submits and changes."""
-        return _client(self, self.addresses, self.timeout_s)
+        return self.client_within(self.timeout_s)
+
+    def client_within(self, timeout_s: float) -> Client:
+        return _client(self, self.addresses, timeout_s)
+
+    @property
+    def broadcasts(self) -> Broadcasts:
+        return _broadcasts(self)
 
     def query_client(self, addresses: str = "") -> Client:
         """Return a client that gives up soon, for health checks. `addresses` may name other nodes of the cluster."""
@@ -59,3 +69,8 @@ class Broker:
 @lru_cache(maxsize=32)
 def _client(broker: Broker, addresses: str, timeout_s: float) -> Client:
     return Client(addresses, timeout_s=timeout_s, token=broker.token, ca=broker.ca, certificate=broker.certificate)
+
+
+@lru_cache(maxsize=32)
+def _broadcasts(broker: Broker) -> Broadcasts:
+    return Broadcasts(broker.addresses, token=broker.token, ca=broker.ca, certificate=broker.certificate)

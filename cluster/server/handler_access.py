@@ -25,7 +25,7 @@ LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "[::]": "127.0.0.1"}  # `[::]` accepts IP
 
 def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, LocalNodeAccess]:
     """Return a guard that also admits this node's handlers, and the address and credentials that they need."""
-    access = LocalNodeAccess(api=_address(settings))
+    access = LocalNodeAccess(api=_address(settings), advertised=settings.api)
     if guard.callers:
         access = replace(access, token=secrets.token_hex(32))
         guard = guard.admitting(Caller(CALLER, Role.SUBMIT, access.token))

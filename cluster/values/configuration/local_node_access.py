@@ -16,10 +16,11 @@ PREFIX = "QUORATE_OWN_"
 class LocalNodeAccess:
     """A node's API address, and the credentials for it as `Client` takes them. Those that are not needed are empty.
 
-    `server_name` is the name in the node's certificate.
+    `advertised` is the address under which other machines reach the API, and `server_name` the name in its certificate.
     """
 
     api: str
+    advertised: str = ""
     ca: str = ""
     certificate: str = ""
     server_name: str = ""

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from quorate import NodeSettings
+from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.handler_access import admit_handlers
@@ -38,8 +39,19 @@ def test_the_address_is_one_that_the_node_can_be_reached_and_verified_at(
     assert (own.api, own.server_name) == (address, name)
 
 
+@pytest.mark.parametrize(
+    ("listed", "is_own"), [("n2:7001,n1:7001", True), ("127.0.0.1:7001", True), ("n2:7001", False)]
+)
+def test_a_broker_url_selects_the_own_node_by_its_advertised_or_its_bound_address(
+    listed: str, is_own: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name, value in admit_handlers(settings(bind="0.0.0.0"), Guard())[1].variables().items():
+        monkeypatch.setenv(name, value)
+    assert Broker.of(f"quorate://{listed}", {}).addresses == ("" if is_own else listed)
+
+
 def test_an_open_api_stays_open() -> None:
-    assert admit_handlers(settings(), Guard()) == (Guard(), LocalNodeAccess(api="n1:7001"))
+    assert admit_handlers(settings(), Guard()) == (Guard(), LocalNodeAccess(api="n1:7001", advertised="n1:7001"))
 
 
 def test_with_tokens_handlers_may_submit_but_not_operate_and_get_no_certificate() -> None:
