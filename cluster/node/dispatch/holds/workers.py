@@ -62,20 +62,20 @@ class Workers(Hold):
                 error = " ".join(detail.split())[:ERROR_CHARACTERS_MAX]
                 return Reason(Cause.FAILING_WORKERS, f"the workers of node {name} cannot start: {error}")
             case ObstacleKind.MAX_RUNNING:
-                return _concurrency(f"the handler is at its concurrency limit of {limit:,} per node (`max_running`)")
+                return _concurrency(f"the handler is at its concurrency limit of {limit:,.0f} per node (`max_running`)")
             case ObstacleKind.HANDLER_LIMIT:
                 total = self._node.limit(Kind.TOTAL, handler)
                 if total is None or self._node.limit(Kind.HANDLER, handler) == limit < total:
-                    text = f"the handler is at its concurrency limit of {limit:,} per node"
+                    text = f"the handler is at its concurrency limit of {limit:,.0f} per node"
                     return _concurrency(text, f"{Kind.HANDLER}:{handler}")
                 text = f"the handler is at its concurrency limit of {total:,} in the cluster"
                 return _concurrency(text, f"{Kind.TOTAL}:{handler}")
             case ObstacleKind.LANE_LIMIT:
-                text = f"lane {detail} is at its concurrency limit of {limit:,} per node"
+                text = f"lane {detail} is at its concurrency limit of {limit:,.0f} per node"
                 return _concurrency(text, f"{Kind.LANE}:{detail}")
             case ObstacleKind.ADAPTIVE_LIMIT:
                 return _concurrency(
-                    f"the handler is at its adaptive limit of {limit:,} on node {name}, because {detail}"
+                    f"the handler is at its adaptive limit of {limit:,.0f} on node {name}, because {detail}"
                 )
             case ObstacleKind.MAX_RATE:
                 text = f"the handler is at its rate limit of {60 * limit:,.8g} per minute on each node (`max_rate`)"
@@ -90,7 +90,8 @@ class Workers(Hold):
             case ObstacleKind.SLOTS:
                 return Reason(Cause.BUSY, f"waiting for a free worker in lane {detail}")
             case ObstacleKind.SLOT_CAP:
-                return Reason(Cause.BUSY, f"waiting for a free slot: {name} is at its limit of {limit:,} (`--slots`)")
+                text = f"waiting for a free slot: {name} is at its limit of {limit:,.0f} (`--slots`)"
+                return Reason(Cause.BUSY, text)
             case _:
                 assert_never(kind)
 
