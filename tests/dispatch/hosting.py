@@ -176,6 +176,7 @@ class _Call(Connection):
 
 
 def _new_agent(world: World, host: Host, attachment: Attachment, call: _Call) -> Agent:
+    world.progress.moved(attachment.ledger.session)
     site = AgentSite(world, Agent(host, attachment, call), call.link)
     call.link.host.hosting.sites.append(site)
     return site.agent

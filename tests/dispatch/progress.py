@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 from quorate.cluster.node.dispatch.loans.loan_messages import SILENCE_S
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, NodeLoad
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
+from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.queues.queue_counts import BUSY_AFTER_MS, QueueCounter
 from quorate.cluster.node.workers.worker_news import with_workers
 from quorate.cluster.values.formats.envelope import decode_key
@@ -62,10 +63,16 @@ class Progress:
         self._short_s: dict[Node, float] = {}
         self._attempts: dict[int, tuple[int, float]] = {}  # the claimed attempt of each key, and when it was first seen
         self._damaged_s: dict[int, float] = {}  # when each damaged record was first seen in the dead-letter queue
-        self._is_disturbed = self._has_lost_units = False
+        self._is_disturbed = False
+        self._spent_by_moves: set[str] = set()  # the subjects of which a guest held units when it changed its host
 
     def called(self, node: Node, handler: str) -> None:
         self._called_s.setdefault(node, {})[handler] = self._world.now
+
+    def moved(self, session: int) -> None:
+        permits = self._world.ledger.permits
+        _, subjects = permits.last_command(session)
+        self._spent_by_moves.update(each for each in subjects if session in permits.usage(each).held)
 
     def acted(self, action: str) -> None:
         self._is_disturbed |= action in TOPOLOGY
@@ -226,9 +233,13 @@ class Progress:
         return (node.is_special or task.handler != SPECIAL) and not is_tuned and not self._may_have_lost_units(task)
 
     def _may_have_lost_units(self, task: Submit) -> bool:
-        """A closed session spends the units that it held, and the workers cannot see how many those were."""
+        """A session that closes or moves spends the units that it held, and the workers cannot see how many."""
         world = self._world
-        return world.invariants.has_faults and any(each.period_s > 1 for each in world.handlers[task.handler].limits)
+        rates = [each for each in world.handlers[task.handler].limits if each.period_s > 1]
+        if not (rates and self._spent_by_moves) or world.invariants.has_faults:
+            return bool(rates) and world.invariants.has_faults
+        needs = needs_of(task.handler, task.tenant, rates, world.rules, "")
+        return any(need.limit.scope == "node" or need.subject in self._spent_by_moves for need in needs)
 
     # -- reasons
 
