@@ -32,6 +32,7 @@ workers: {}
 #  shop:
 #    image: registry.example/shop:1       # required
 #    handlers: [shop]                     # or celeryApp: shop, with celeryQueues: [celery, gpu]
+#    # celeryWorker: shop                 # instead runs `celery --app=shop worker`, with celeryQueues and args
 #    replicas: 3
 #    # api: the API's addresses and a token file with the role `worker`; the group and the voters need 0.7 or later.
 #    # workers-listen, the default: the workers' port and its token, which images before 0.7 can use too.
@@ -44,6 +45,7 @@ workers: {}
 #    pod: {nodeSelector: {pool: tasks}}
 #    container: {envFrom: [{secretRef: {name: shop}}]}
 #    # With KEDA and `monitoring`, in place of replicas: one worker for each workSeconds of work of these handlers.
+#    # Without `handlers`, all tasks in the celeryQueues count.
 #    # With min: 0, add fallback: 1, the least number of workers while Prometheus fails (KEDA 2.17 or later).
 #    autoscaling: {prometheus: "http://prometheus.monitoring:9090", handlers: "resize|transcode", min: 1, max: 20, workSeconds: 60}
 
@@ -52,7 +54,7 @@ tls:
   secret: "" # with ca.crt, tls.crt and tls.key
   issuerRef: {} # of cert-manager, such as {name: shop-ca, kind: Issuer}
 tokens:
-  secret: "" # with operate, submit, read, workers and tokens, and with worker if a group has `connect: api`
+  secret: "" # with operate, submit, read, workers and tokens, and with worker if a group has `connect: api` or celeryWorker
 
 backup:
   claim: "" # an existing PersistentVolumeClaim; enables backups

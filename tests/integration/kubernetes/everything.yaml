@@ -29,6 +29,12 @@ workers:
       env: [{name: MODEL, value: large}, {name: XDG_CACHE_HOME, value: /models}]
       volumeMounts: [{name: models, mountPath: /models}]
     autoscaling: {prometheus: "http://prometheus:9090", handlers: 'models\..*@gpu', min: 0, fallback: 1, max: 20}
+  celery:
+    image: registry.example/shop:1
+    celeryWorker: shop.celery:app
+    celeryQueues: [celery, mail.eu]
+    args: [--concurrency=4]
+    autoscaling: {prometheus: "http://prometheus:9090", max: 20}
 tls: {issuerRef: {name: shop-ca, kind: Issuer}}
 backup: {claim: backups}
 monitoring: {enabled: true, labels: {release: prometheus}}

@@ -88,6 +88,31 @@ def test_workers_get_the_api_addresses_and_one_token_file_with_the_worker_role()
     assert roles[data["worker"]] is Role.WORKER
 
 
+def test_a_group_can_run_celery_worker_with_the_voters_as_its_broker():
+    resources = render(EVERYTHING)
+    pod = pod_of(resources["Deployment", "quorate-workers-celery"])
+    [container] = pod["containers"]
+    variables = {each["name"]: each.get("value") for each in container["env"]}
+    assert " ".join(container["command"] + container["args"]) == (
+        "celery --app=shop.celery:app worker --hostname=celery@$(POD) --queues=celery,mail.eu --concurrency=4"
+    )
+    assert variables["CELERY_BROKER_URL"] == f"quorate://{variables['QUORATE_API']}"
+    assert variables.keys() >= {"QUORATE_TOKEN_FILE", "QUORATE_CA"}
+    assert secrets_of(pod) == ({"ca.crt", "worker"}, set())
+    data, roles = tokens_of(resources)
+    assert roles[data["worker"]] is Role.WORKER
+    assert pod["terminationGracePeriodSeconds"] == 75
+
+
+def test_the_probes_of_celery_worker_ping_only_their_own_pod(tmp_path):
+    [container] = pod_of(render(EVERYTHING)["Deployment", "quorate-workers-celery"])["containers"]
+    [command] = {tuple(probe["exec"]["command"]) for name, probe in container.items() if name.endswith("Probe")}
+    (tmp_path / "celery").symlink_to(shutil.which("echo"))
+    variables = {"PATH": f"{tmp_path}:/usr/bin:/bin", "POD": "pod-1"}
+    words = subprocess.run(command, env=variables, capture_output=True, text=True, check=True).stdout.split()
+    assert words[:4] == ["--app=shop.celery:app", "inspect", "ping", "--destination=celery@pod-1"]
+
+
 def test_values_without_connect_need_nothing_that_images_and_secrets_before_0_7_lack(tmp_path):
     (tmp_path / "values.yaml").write_text(EXAMPLE.read_text().replace("    connect: api\n", ""))
     resources = render(tmp_path / "values.yaml")
@@ -181,6 +206,9 @@ def test_strimzi_has_no_setting_to_revert_and_grants_access_to_everything(voters
         ("workers.mail.handlers={mail}", "image"),
         ("workers.mail.image=mail", "handlers"),
         ("workers.shop.connect=node", "connect"),
+        ("workers.shop.celeryWorker=shop", "celeryWorker"),
+        ("workers.mail.image=mail,workers.mail.celeryWorker=mail,workers.mail.connect=workers-listen", "celeryWorker"),
+        ("workers.shop.autoscaling.max=3,workers.shop.autoscaling.prometheus=p,monitoring.enabled=true", "handlers"),
         ("workers.Mail.image=mail,workers.Mail.celeryApp=mail", "Mail"),
         (
             "workers.shop.autoscaling.max=3,workers.shop.autoscaling.handlers=a,workers.shop.autoscaling.prometheus=p",
@@ -228,6 +256,15 @@ def test_autoscaling_asks_for_at_most_one_worker_per_task(tmp_path, work_s, expe
     [labels] = re.findall(r"quorate_work_left_seconds{(.*)}", query)
     assert trigger["metadata"]["threshold"] == "30"
     assert_query_result(tmp_path, query, labels, queue_series("resize", work_s=work_s), [expected])
+
+
+def test_autoscaling_without_handlers_counts_all_tasks_in_the_celery_queues(tmp_path):
+    [trigger] = render(EVERYTHING)["ScaledObject", "quorate-celery"]["spec"]["triggers"]
+    query = trigger["metadata"]["query"]
+    [labels] = re.findall(r"quorate_work_left_seconds{(.*)}", query)
+    work_s = {"shop.pay@celery": 1, "shop.send@mail.eu": 2, "shop.send@mail-eu": 4, "shop.pay@celery2": 8, "celery": 16}
+    series = {name: value for each in work_s for name, value in queue_series(each, work_s=work_s[each]).items()}
+    assert_query_result(tmp_path, query, labels, series, [3])
 
 
 def test_the_fallback_starts_workers_without_metrics_and_stops_none():

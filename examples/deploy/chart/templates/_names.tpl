@@ -36,6 +36,11 @@
 {{ .Values.tokens.secret | default (printf "%s-tokens" (include "quorate.name" .)) }}
 {{- end }}
 
+{{/* Not empty if a group of workers connects to the API. Takes the group's values, which may be null. */}}
+{{- define "quorate.usesApi" -}}
+{{ with . }}{{ if or .celeryWorker (eq (.connect | default "") "api") }}true{{ end }}{{ end }}
+{{- end }}
+
 {{/* Prometheus' job label. The alerts need it to start with "quorate". */}}
 {{- define "quorate.job" -}}
 quorate-{{ .Release.Name }}

@@ -51,7 +51,7 @@ data:
   {{- end }}
   {{- /* A voter before 0.7 does not start with the role `worker` in its file, so add it only when a group needs it. */}}
   {{- range .Values.workers }}
-  {{- if and (eq (get (. | default dict) "connect") "api") (not (hasKey $data "worker")) }}
+  {{- if and (include "quorate.usesApi" .) (not (hasKey $data "worker")) }}
   {{- $roles = append $roles "worker" | uniq }}
   {{- end }}
   {{- end }}

@@ -1,6 +1,6 @@
 {{/* Takes a dict with the chart's context, and the group's values and labels. */}}
 {{- define "quorate.worker" -}}
-{{- $usesApi := eq (.group.connect | default "") "api" -}}
+{{- $usesApi := include "quorate.usesApi" .group -}}
 pod:
   {{- if $usesApi }}
   volumes:
@@ -15,6 +15,9 @@ pod:
 container:
   name: worker
   image: {{ quote .group.image }}
+  {{- if .group.celeryWorker }}
+  {{- include "quorate.celeryWorker" .group | nindent 2 }}
+  {{- else }}
   command: [quorate, worker]
   args:
     - --name=$(POD)
@@ -28,6 +31,8 @@ container:
     - "--probes=[::]:7010"
     - --grace-s={{ int .root.Values.graceSeconds }}
     {{- include "quorate.handlerArgs" .group | nindent 4 }}
+  {{- include "quorate.probes" . | nindent 2 }}
+  {{- end }}
   {{- if $usesApi }}
   volumeMounts:
     - {name: worker-token, mountPath: /etc/quorate/worker, readOnly: true}
@@ -40,14 +45,34 @@ container:
     {{- end }}
     {{- if .group.celeryApp }}
     - {name: CELERY_BROKER_URL, value: "quorate://"}
+    {{- else if .group.celeryWorker }}
+    - {name: CELERY_BROKER_URL, value: "quorate://{{ include "quorate.addresses" (list .root 7001) }}"}
     {{- end }}
   resources: {{ .group.resources | default (dict "limits" (dict "cpu" "1" "memory" "1Gi")) | toJson }}
-  {{- include "quorate.probes" . | nindent 2 }}
+{{- end }}
+{{- /* The command and the probes of Celery's own worker. Takes the group's values. */}}
+{{- define "quorate.celeryWorker" -}}
+command: [celery, {{ printf "--app=%s" .celeryWorker | quote }}, worker]
+args:
+  - --hostname=celery@$(POD)
+  {{- with .celeryQueues }}
+  - {{ printf "--queues=%s" (join "," .) | quote }}
+  {{- end }}
+  {{- range .args }}
+  - {{ quote . }}
+  {{- end }}
+{{- /* A ping imports the application and needs a voter, so it is rare, and a short outage restarts no worker. */}}
+{{- $ping := list "sh" "-c" `exec celery --app="$0" inspect ping --destination="celery@$POD" --timeout=10` .celeryWorker | toJson }}
+startupProbe: {exec: {command: {{ $ping }}}, periodSeconds: 10, timeoutSeconds: 60, failureThreshold: 30}
+livenessProbe: {exec: {command: {{ $ping }}}, periodSeconds: 120, timeoutSeconds: 60, failureThreshold: 5}
 {{- end }}
 {{- range $key, $group := .Values.workers }}
 {{- if $group }}
 {{- $name := printf "%s-workers-%s" (include "quorate.name" $) $key }}
 {{- $labels := include "quorate.labels" (list $ "worker") | fromYaml | merge (dict "quorate.io/group" $key) | toJson }}
+{{- if and $group.celeryWorker (or $group.handlers $group.celeryApp (eq ($group.connect | default "api") "workers-listen")) }}
+{{- fail (printf "workers.%s.celeryWorker cannot be combined with handlers, celeryApp or connect: workers-listen" $key) }}
+{{- end }}
 {{- $own := include "quorate.worker" (dict "root" $ "group" $group "labels" $labels) }}
 ---
 apiVersion: apps/v1
@@ -67,10 +92,16 @@ spec:
       annotations: {{ toJson . }}
       {{- end }}
     spec:
-      {{- include "quorate.podSpec" (dict "root" $ "role" (ternary "" "submit" (eq ($group.connect | default "") "api")) "own" $own "user" $group) | nindent 6 }}
+      {{- include "quorate.podSpec" (dict "root" $ "role" (ternary "submit" "" (empty (include "quorate.usesApi" $group))) "own" $own "user" $group) | nindent 6 }}
 {{- with $group.autoscaling }}
 {{- $cluster := printf "job=%q, namespace=%q" (include "quorate.job" $) $.Release.Namespace }}
-{{- $series := printf "{%s, handler=~%q}" $cluster .handlers }}
+{{- $queues := list }}
+{{- range $group.celeryQueues }}{{ $queues = append $queues (regexQuoteMeta .) }}{{ end }}
+{{- if not (or .handlers $queues) }}
+{{- fail (printf "workers.%s.autoscaling needs handlers, unless the group has celeryQueues" $key) }}
+{{- end }}
+{{- $handlers := .handlers | default (printf "[^@]*@(%s)" (join "|" $queues)) }}
+{{- $series := printf "{%s, handler=~%q}" $cluster $handlers }}
 {{- $threshold := .workSeconds | default 60 | int }}
 {{- /* One worker for each task is the most that can have work. */}}
 {{- $cap := printf "%d * (quorate_queue_waiting_tasks%s + quorate_queue_running_tasks%s)" $threshold $series $series }}
