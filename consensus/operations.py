@@ -202,6 +202,17 @@ def fail(pairs: Sequence[Pair]) -> Operation[list[bool]]:
     return _end_claims(Opcode.FAIL, pairs)
 
 
+def acknowledge(pairs: Sequence[Pair]) -> Operation[None]:
+    """Record that the runs of these `(key, attempt)` claims must never be repeated."""
+    encoded = _encode_key_pairs(list(dict(sorted(pairs)).items()))  # only a key's last attempt can still be held
+    return Operation(
+        command=lambda session: [Opcode.ACKNOWLEDGE, session, encoded],
+        read=lambda _: None,
+        size_bytes=_size_bytes(encoded),
+        needs_session=True,
+    )
+
+
 def _end_claims(opcode: Opcode, pairs: Sequence[Pair]) -> Operation[list[bool]]:
     encoded = _encode_key_pairs(pairs)
     return Operation(

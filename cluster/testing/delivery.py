@@ -105,6 +105,8 @@ class Delivery:
                 instructions.Stop() | instructions.Clear() | instructions.AwaitPermits() | instructions.ReturnPermits()
             ):
                 raise AssertionError(f"{instruction}: in memory, the session never ends")
+            case instructions.Acknowledge():
+                raise AssertionError(f"{instruction}: in memory, there are no workers")
             case _:
                 assert_never(instruction)
         return None

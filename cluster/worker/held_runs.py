@@ -31,6 +31,7 @@ class _Run:
     end: Outcome | float | None = None
     is_stopped: bool = False
     has_lost_lease: bool = False
+    is_acknowledged: bool = False
 
 
 class HeldRuns:
@@ -46,6 +47,7 @@ class HeldRuns:
         self._unfinished: set[int] = set()  # those that the executor has, including orphans
         self._unreported: dict[int, None] = {}  # in the order in which they ended
         self._refused: list[Outcome] = []
+        self._acknowledged: list[int] = []  # those that have not been reported on this connection
 
     @property
     def has_unfinished(self) -> bool:
@@ -53,7 +55,7 @@ class HeldRuns:
 
     @property
     def has_unreported(self) -> bool:
-        return bool(self._unreported or self._refused)
+        return bool(self._unreported or self._refused or self._acknowledged)
 
     def __len__(self) -> int:
         return len(self._runs)
@@ -72,6 +74,13 @@ class HeldRuns:
                 self._unfinished.add(task.seq)
                 accepted.append(task)
         return accepted
+
+    def acknowledged(self, keys: Iterable[int]) -> None:
+        """Record that these runs must never be repeated. Ignore checks, orphans and runs that have ended."""
+        for key in keys:
+            if (run := self._runs.get(key)) and run.ticket and run.end is None and not run.is_acknowledged:
+                run.is_acknowledged = True
+                self._acknowledged.append(key)
 
     def ended(self, outcomes: Iterable[Outcome]) -> None:
         for outcome in outcomes:
@@ -114,15 +123,16 @@ class HeldRuns:
         return [Held(run.ticket, run.is_stopped, run.end is not None) for run in self._runs.values() if run.ticket]
 
     def adopted(self, keys: Collection[int]) -> list[int]:
-        """Keep only these runs, and report the ended ones again. Return the new orphans."""
+        """Keep only these runs, and report their acknowledgments and outcomes again. Return the new orphans."""
         orphans = sorted(self._unfinished & self._runs.keys() - set(keys))
         self._runs = {key: self._runs[key] for key in keys if key in self._runs}
         self._unreported = {key: None for key, run in self._runs.items() if run.end is not None}
+        self._acknowledged = [key for key, run in self._runs.items() if run.is_acknowledged]
         self._refused = []
         return orphans
 
     def take_reports(self) -> list[Report]:
-        """Return the outcomes that have not been sent on this connection."""
+        """Return the acknowledgments and then the outcomes that have not been sent on this connection."""
         outcomes, self._refused = self._refused, []
         done: list[int] = []
         run_times: list[tuple[int, float]] = []
@@ -137,7 +147,9 @@ class HeldRuns:
             if not run.ticket:
                 del self._runs[key]
         self._unreported = {}
-        reports = [Report(outcomes=outcomes[part]) for part in parts(map(_size, outcomes))]
+        reports = [Report(acknowledged=self._acknowledged)] if self._acknowledged else []
+        self._acknowledged = []
+        reports += (Report(outcomes=outcomes[part]) for part in parts(map(_size, outcomes)))
         return [*reports, Report(done=done, run_times=run_times)] if done else reports
 
 

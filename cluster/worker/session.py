@@ -70,6 +70,15 @@ class WorkerSession:
     def has_lease(self) -> bool:
         return time.monotonic() < self._leased_until_s
 
+    def acknowledged(self, keys: list[int]) -> None:
+        """Tell the host that these runs have started and must never be repeated. Any thread may call this.
+
+        Call it before the runs' outcomes are reported. A run that is then lost is abandoned instead of redelivered.
+        """
+        with self.changed:
+            self.runs.acknowledged(keys)
+            self.changed.notify_all()
+
     # The executor's thread.
 
     def _ended(self, outcomes: list[Outcome]) -> None:

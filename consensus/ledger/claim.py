@@ -21,6 +21,9 @@ If the operator decides to retry, the claim is released and flagged as `resolved
 instead of `GO` and needs no check. The flag survives claims that are released without a run, but says nothing about
 runs that start after the decision.
 
+A claim is *acknowledged* if its run has started and must never be repeated. Every later claim with the same `after`
+inherits the flag, and gets the answer `ACKNOWLEDGED`. The claim for a retry does not.
+
 docs/develop/consensus.md has the full decision table.
 """
 
@@ -31,11 +34,12 @@ from typing import NamedTuple
 
 from quorate.consensus.ledger.packed.packed_rows import Change, Row
 
-# A packed claim is two integers: `after << 32 | attempt`, and `session << FLAG_BITS | flags`.
+# A packed claim is two integers: `after << 32 | ACKNOWLEDGED_FLAG | attempt`, and `session << FLAG_BITS | flags`.
 FLAG_BITS = 4  # the bits below the session number: two for the state, and one each for `disturbed` and `resolved`
 FLAGS_MASK = (1 << FLAG_BITS) - 1  # all clear means held (by an open or closed session), not disturbed and not resolved
 STATE_MASK, DISTURBED_FLAG, RESOLVED_FLAG = 3, 4, 8
-ATTEMPT_MASK = 0xFFFF_FFFF
+ACKNOWLEDGED_FLAG = 1 << 31  # no attempt number has this bit, which versions before 0.7 never set
+ATTEMPT_MASK = ACKNOWLEDGED_FLAG - 1
 
 
 class ClaimKind(enum.IntEnum):
@@ -51,6 +55,8 @@ class ClaimKind(enum.IntEnum):
         EXECUTED: The key has already been executed. Drop the work.
         RESOLVED: The claim is granted, and an operator has confirmed that no earlier attempt had its effect. Run the
             key without a check.
+        ACKNOWLEDGED: The claim is granted, but an earlier attempt has started and must not be repeated. Mark the key
+            without running it. Only the claims of Quorate's workers lead to this answer.
     """
 
     GO = 0
@@ -59,9 +65,11 @@ class ClaimKind(enum.IntEnum):
     STALE = 3
     EXECUTED = 4
     RESOLVED = 5
+    ACKNOWLEDGED = 6
 
 
-TAKEN = frozenset({ClaimKind.GO, ClaimKind.RECOVER, ClaimKind.RESOLVED})  # the answers that grant the claim
+# The answers that grant the claim.
+TAKEN = frozenset({ClaimKind.GO, ClaimKind.RECOVER, ClaimKind.RESOLVED, ClaimKind.ACKNOWLEDGED})
 
 
 class ClaimState(enum.IntEnum):
@@ -104,6 +112,7 @@ class Claim(NamedTuple):
         state: The `ClaimState`.
         disturbed: Whether an earlier attempt with the same `after` may have run.
         resolved: Whether an operator has confirmed that such an attempt had no effect.
+        acknowledged: Whether an attempt with this `after` has started and must not be repeated.
     """
 
     key: int
@@ -113,11 +122,13 @@ class Claim(NamedTuple):
     state: ClaimState
     disturbed: bool
     resolved: bool = False
+    acknowledged: bool = False
 
     def change(self) -> Change:
         """Return the claim in the packed form that the ledger stores. For internal use."""
         flags = self.state | (DISTURBED_FLAG if self.disturbed else 0) | (RESOLVED_FLAG if self.resolved else 0)
-        return self.key, (self.after << 32 | self.attempt, self.session << FLAG_BITS | flags)
+        attempts = self.after << 32 | (ACKNOWLEDGED_FLAG if self.acknowledged else 0) | self.attempt
+        return self.key, (attempts, self.session << FLAG_BITS | flags)
 
     def standing(self) -> bool:
         """Return whether the claim counts toward its session, that is, whether it is held or in doubt."""
@@ -147,6 +158,7 @@ def unpack_claim(key: int, row: Row) -> Claim:
         ClaimState(session_and_flags & STATE_MASK),
         bool(session_and_flags & DISTURBED_FLAG),
         bool(session_and_flags & RESOLVED_FLAG),
+        bool(after_and_attempt & ACKNOWLEDGED_FLAG),
     )
 
 

@@ -1,9 +1,10 @@
 """The table of claims, which ensures that only one node at a time runs a task.
 
-Before a node runs a task that must not run twice, it claims the task's key. The table applies five commands:
+Before a node runs a task that must not run twice, it claims the task's key. The table applies six commands:
 
 - `CLAIM` asks for the right to run keys. Each key comes with `after`, the number of its last failed attempt, or 0 for
   a first run. A granted claim is in the state `HELD`. If its session is closed, another session can take it over.
+- `ACKNOWLEDGE` records that the runs of held claims have started and must never be repeated.
 - `RELEASE` gives claims up without a run. Their state becomes `RELEASED`.
 - `FAIL` gives claims up after a failed run. Their state becomes `ENDED`.
 - `DOUBT` records that it is unknown whether a run had its effect. No node can claim such a key.
@@ -70,7 +71,7 @@ class Claims:
 
     name = "claims"
     version = 2
-    opcodes = (Opcode.CLAIM, Opcode.RELEASE, Opcode.FAIL, Opcode.DOUBT, Opcode.RESOLVE)
+    opcodes = (Opcode.CLAIM, Opcode.ACKNOWLEDGE, Opcode.RELEASE, Opcode.FAIL, Opcode.DOUBT, Opcode.RESOLVE)
 
     def __init__(self, sessions: Sessions, blocks: Blocks, executed: Executed) -> None:
         self._sessions = sessions
@@ -183,6 +184,9 @@ class Claims:
                 if len(keys) > 1 and not any(afters) and self._claim_first(session, from_keys(keys)):
                     return [ClaimKind.GO, 1, session] * len(keys)  # the answer, attempt and session for each key
                 return self._claim_singly(session, keys, afters)
+            case [Opcode.ACKNOWLEDGE, int(session), pairs]:
+                self._sessions.require_open(session)
+                return self._acknowledge(*self.parse_key_pairs(pairs))
             case [Opcode.RELEASE, int(session), pairs]:
                 return self._release_or_fail(session, pairs, ClaimState.RELEASED)
             case [Opcode.FAIL, int(session), pairs]:
@@ -226,6 +230,8 @@ class Claims:
                 if kind not in TAKEN:  # the claim is refused
                     answers += (kind, latest.attempt, latest.session)
                     continue
+                if latest.acknowledged and after == latest.after:
+                    kind = ClaimKind.ACKNOWLEDGED
                 attempt = max(after, latest.attempt) + 1
                 change = Claim(
                     key,
@@ -233,8 +239,9 @@ class Claims:
                     attempt,
                     session,
                     ClaimState.HELD,
-                    disturbed=kind is ClaimKind.RECOVER,  # an earlier attempt may have run
+                    disturbed=kind in (ClaimKind.RECOVER, ClaimKind.ACKNOWLEDGED),  # an earlier attempt may have run
                     resolved=kind is ClaimKind.RESOLVED,  # an operator has confirmed that it had no effect
+                    acknowledged=kind is ClaimKind.ACKNOWLEDGED,
                 ).change()
                 if latest.standing():
                     previous_sessions.append(latest.session)
@@ -247,6 +254,17 @@ class Claims:
         for closed in previous_sessions:
             self._sessions.count_claims(closed, -1)
         return answers
+
+    def _acknowledge(self, keys: Sequence[int], attempts: Sequence[int]) -> None:
+        """Flag the claims that are still held for these attempts, also by a worker's previous session."""
+        claims = (row and unpack_claim(key, row) for key, row in zip(keys, self._rows.get_all(keys), strict=True))
+        self._rows.change(
+            [
+                claim._replace(acknowledged=True).change()
+                for claim, attempt in zip(claims, attempts, strict=True)
+                if claim and claim.state is ClaimState.HELD and claim.attempt == attempt
+            ]
+        )
 
     def _release_or_fail(self, session: int, encoded_pairs: Any, state: ClaimState) -> list[int]:
         """Move the claims that match this session and the given attempt to `state`, and ignore the other pairs.

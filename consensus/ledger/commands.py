@@ -28,7 +28,7 @@ from quorate.errors import Refused
 
 VERSION = 2
 ENTRY_BYTES_MAX = 60_000  # below pysyncobj's batch size of 64 KiB, above which it would split an entry
-ATTEMPT_MAX = (1 << 31) - 1  # attempts are packed in 32 bits
+ATTEMPT_MAX = (1 << 31) - 1  # attempts are packed in 31 bits
 FIRST_FOREIGN_OPCODE = 64  # lower opcodes are built in; the rest are for tables that other packages add to the ledger
 
 
@@ -58,6 +58,7 @@ class Opcode(enum.IntEnum):
     GROUP = 15  # [before, after] -> after; must be the only command in its entry
     UNBIND = 16  # [value] -> [key that owns or owned the value, or 0; whether the value is free]
     SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> the amount that the session holds of each total
+    ACKNOWLEDGE = 18  # [session, (key, attempt) pairs] -> None; since version 0.7
 
 
 class Entry(NamedTuple):

@@ -33,13 +33,17 @@ class GuestWorkers(Workers):
     """The executor of a guest. `turned` is called after each turn of its main loop."""
 
     def __init__(self, world: World, guest: Guest, **callbacks: Any) -> None:
-        super().__init__(world, guest, callbacks)
-        self._guest, self._on_returned = guest, callbacks["on_outcomes"]
+        super().__init__(world, guest, callbacks | {"on_outcomes": self._ended})
+        self._guest, self._to_session = guest, callbacks["on_outcomes"]
+
+    def _ended(self, outcomes: list[Outcome]) -> None:
+        self.world.invariants.acknowledgments.ended(self._guest, outcomes)
+        self._to_session(outcomes)
 
     def offer(self, tasks: Sequence[Task]) -> None:
         returned = [task for task in tasks if self.world.chance.random() < self.world.scenario.returns]
         if returned:
-            self._on_returned([Outcome(task.seq, task.key, Status.RETURNED) for task in returned])
+            self._to_session([Outcome(task.seq, task.key, Status.RETURNED) for task in returned])
         if kept := [task for task in tasks if task not in returned]:
             Executor.offer(self, kept)
 

@@ -31,6 +31,10 @@ class GuestChecker:
         elif action in (*CLUSTER_FAULTS, *GUEST_FAULTS, *RECOVERIES):
             self.lose_health()
 
+    @property
+    def are_healthy(self) -> bool:
+        return self._are_healthy
+
     def lose_health(self) -> None:
         self._are_healthy = False
 

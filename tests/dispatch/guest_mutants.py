@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.node.workers import agent, hosted_workers
@@ -16,12 +17,14 @@ from quorate.cluster.node.workers.worker_flow import WorkerFlow
 from quorate.cluster.worker import session, worker
 from quorate.cluster.worker.held_runs import HeldRuns
 from quorate.cluster.worker.session import WorkerSession
+from quorate.consensus.ledger.claims import Claims
 from tests.dispatch.guest_scenarios import on_one_guest
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.quotas import BANK
 from tests.dispatch.scenario import ONCE, PLAIN, POISON, Change, Scenario, Submit, Trap
 
 _apply, _take_reports, _renew = WorkersTable.apply, HeldRuns.take_reports, WorkerSession._renew
+_adopted = HeldRuns.adopted
 
 
 def _moving_at(point: str, action: str, run_s: float = 1.0, lag_s: float = 0.01) -> Callable[[int], Scenario]:
@@ -57,6 +60,11 @@ def _dying(seed: int) -> Scenario:
     return on_one_guest(seed, *tasks, nodes=1, slots=6, traps=[Trap("begun", "crash_guest")])
 
 
+def _acknowledged(*changes: Change, traps: Sequence[Trap] = ()) -> Callable[[int], Scenario]:
+    task = Submit(PLAIN, 0.5, run_s=20.0)
+    return lambda seed: on_one_guest(seed, task, acknowledges=1.0, changes=changes, traps=traps, guest_absences_s=[9.0])
+
+
 def _poisoned(seed: int) -> Scenario:
     return on_one_guest(seed, Submit(POISON, 0.5))
 
@@ -81,6 +89,16 @@ def _forget_when_reported(self: HeldRuns) -> Any:
     return reports
 
 
+def _adopt_without_acknowledgments(self: HeldRuns, keys: Sequence[int]) -> list[int]:
+    orphans, self._acknowledged = _adopted(self, keys), []
+    return orphans
+
+
+def _acknowledge_only_in_the_ledger(self: Steps, task: Any, _: None) -> None:
+    self.out.acknowledgments.append((task.key, task.attempt))
+
+
+REPEATED = "acknowledged run repeated"
 RESTARTED = "restarted on a healthy guest"
 GUEST_MUTANTS = {
     "the-old-host-is-not-fenced": Mutant(
@@ -112,4 +130,15 @@ GUEST_MUTANTS = {
         (TasksInFlight, "worker_heard", lambda *_: None), "deaths not counted", _poisoned
     ),
     "an-offer-is-not-passed-on": Mutant((LoanRouter, "pass_on", lambda *_: None), "started late", _one_task_each),
+    "the-ledger-ignores-acknowledgments": Mutant(
+        (Claims, "_acknowledge", lambda *_: None), REPEATED, _acknowledged(Change(3.0, "crash_guest"))
+    ),
+    "the-next-host-gets-no-acknowledgments": Mutant(
+        (HeldRuns, "adopted", _adopt_without_acknowledgments),
+        REPEATED,
+        _acknowledged(Change(12.0, "crash_guest"), traps=[Trap("begun", "move")]),
+    ),
+    "an-interrupted-acknowledged-run-is-retried": Mutant(
+        (Steps, "acknowledge", _acknowledge_only_in_the_ledger), REPEATED, _acknowledged(Change(3.0, "cut_guest"))
+    ),
 }

@@ -46,6 +46,7 @@ def with_one_loss(base: Scenario, seed: int) -> Scenario:
 
 
 def _layout(chance: random.Random, base: Scenario) -> Scenario:
+    base = replace(base, acknowledges=random.Random(f"acknowledges {base.seed}").choice((0.0, 0.5, 1.0)))
     return replace(base, guests=chance.choice((1, 2, 2, 3)), has_bare_nodes=chance.random() < 0.6)
 
 

@@ -28,6 +28,7 @@ from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import ClaimState, ExecuteAnswer, Outcome
 from quorate.executor import Guarantee, Task
+from tests.dispatch.acknowledgments import Acknowledgments
 from tests.dispatch.dependency_checker import DependencyChecker
 from tests.dispatch.guest_checker import GuestChecker
 from tests.dispatch.limits import PURGED_TENANT, LimitChecker
@@ -82,7 +83,7 @@ class Invariants:
         self.checks: Counter[str] = Counter()
         self.limits = LimitChecker(world)
         self.successes, self.dependencies = SuccessChecker(world), DependencyChecker(world)
-        self.guests = GuestChecker(world, Violation)
+        self.guests, self.acknowledgments = GuestChecker(world, Violation), Acknowledgments(world)
         self.has_faults = not world.scenario.is_connected
 
     def must_fail(self, key: int) -> bool:
@@ -179,6 +180,8 @@ class Invariants:
         self.starts[key] += 1
         if self.starts[key] > 1 and self.guarantee(key) is Guarantee.AT_MOST_ONCE:
             raise Violation(f"at-most-once task started twice: key {key}")
+        if fault := self.acknowledgments.fault_at_start(key, after):
+            raise Violation(fault)
         if not self.has_faults and self.starts[key] > self.failures[key] + 1:
             raise Violation(f"started twice: key {key} on {node.name}, without any fault")
         claim = world.ledger.machine.claims.get(key)
@@ -310,6 +313,7 @@ class Invariants:
         self.checks["ledger restored"] += 1
         self._attempts.clear()
         self._marks.clear()
+        self.acknowledgments.forget()
 
     def check_outcomes(self) -> None:
         if fault := self.dependencies.fault_at_end():
@@ -358,5 +362,7 @@ class Invariants:
         # A task that a fault catches between its claim and its start is abandoned, but not one whose batch is filling.
         batch = world.handlers.get(submit.handler, world.handlers[PLAIN]).batch
         if is_at_most_once and (self.starts[key] or (self.has_faults and not (batch and batch.wait_s > 1))):
+            allowed.add(Outcome.ABANDONED)
+        if key in self.acknowledgments.keys and (self.has_faults or self.failures[key]):
             allowed.add(Outcome.ABANDONED)
         return allowed

@@ -161,6 +161,11 @@ class Replica(KeyReads):
     def claim_future(self, pairs: Sequence[tuple[int, int]]) -> Future[Any]:
         return self.propose(operations.claim(pairs))
 
+    def acknowledge_future(self, pairs: Sequence[tuple[int, int]]) -> Future[Any]:
+        future = self.propose(operations.acknowledge(pairs))
+        future.add_done_callback(lambda _: future.exception() or self._world.invariants.acknowledgments.recorded(pairs))
+        return future
+
     def release_future(self, pairs: Sequence[tuple[int, int]]) -> Future[Any]:
         return self.propose(operations.release(pairs))
 

@@ -100,7 +100,8 @@ class Trap(NamedTuple):
 class Scenario:
     """The last `non_voters` nodes own no partitions, and those in `remote` have remote workers without sessions.
 
-    `guests` is the number of workers with sessions. If the scenario `has_bare_nodes`, only they have handlers.
+    `guests` is the number of workers with sessions. If the scenario `has_bare_nodes`, only they have handlers. They
+    acknowledge the share `acknowledges` of their at-least-once runs.
 
     The action `step_fault` hits the node that is about to take the step `fault_step`. Each of the `traps` is set when
     the previous one has sprung. With `checks_recovery`, the cluster must finally regain its normal rate (`recovery.py`).
@@ -118,6 +119,7 @@ class Scenario:
     non_voters: int = 0
     guests: int = 0
     has_bare_nodes: bool = False
+    acknowledges: float = 0.0
     guest_absences_s: Sequence[float] = (1.0, 5.0, 9.0, 14.0)  # 9 s outlast a guest's lease, and 14 s its session
     partitions: int = 3
     slots: int = 3

@@ -46,6 +46,7 @@ def test_random_scenarios_keep_the_invariants_and_meet_every_case() -> None:
     results = [play_seed(seed) for seed in range(88)]
     results += [play(MUTANTS["overtaken-completes"].scenario(seed)) for seed in range(3)]  # rare among the seeds
     results.append(play(MUTANTS["a-dead-guest-keeps-its-loans"].scenario(0)))
+    results.append(play(MUTANTS["the-ledger-ignores-acknowledgments"].scenario(0)))
     results.append(play(replace(scenario.trapped("after-effect", "pause", scenario.Submit(scenario.ONCE))(0), nodes=1)))
     results.append(play(scenario.trapped("before-claim", "pause", scenario.Submit(scenario.ONCE, failures=2))(0)))
     assert {result.seed: result.why for result in results if not result.clean} == {}
@@ -79,6 +80,15 @@ def test_every_guarantee_survives_a_fault_before_every_step(fault: str) -> None:
 @pytest.mark.parametrize("fault", ["move", "break_link", "crash", "restart", "crash_guest", "restart_guest"])
 def test_every_guarantee_on_a_guest_survives_a_fault_before_every_step(fault: str) -> None:
     history = replace(guest_scenarios.short_on_a_guest(), step_fault=fault)
+    results = {step: play(replace(history, fault_step=step)) for step in range(1, play(history).steps + 1)}
+    assert results
+    assert {step: result.why for step, result in results.items() if not result.clean} == {}
+
+
+@pytest.mark.parametrize("fault", ["move", "crash", "crash_guest", "cut_guest"])
+def test_an_acknowledged_run_is_not_repeated_after_a_fault_before_any_step(fault: str) -> None:
+    tasks = scenario.Submit(scenario.PLAIN, 0.2, 0.3, failures=1, has_result=True)
+    history = guest_scenarios.on_one_guest(1, tasks, acknowledges=1.0, step_fault=fault)
     results = {step: play(replace(history, fault_step=step)) for step in range(1, play(history).steps + 1)}
     assert results
     assert {step: result.why for step, result in results.items() if not result.clean} == {}

@@ -273,6 +273,8 @@ class Worker(Runner):
             return
         world.trace(f"{node.name} starts {[(task.key, task.attempt, task.lease) for task in call.values()]}")
         world.invariants.called(node, list(call.values()))
+        if node.is_guest:
+            world.invariants.acknowledgments.acknowledge_some(node, call.values())
         if any(task.lease for task in call.values()):
             self.watch_lease(call)
         run_s = max(world.submits[task.key].run_s for task in call.values())

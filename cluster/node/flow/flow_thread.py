@@ -55,6 +55,7 @@ from quorate.cluster.node.dispatch.instructions import (
 from quorate.cluster.node.dispatch.loans.loan_messages import encode_message
 from quorate.cluster.node.dispatch.task_queues import TaskQueues
 from quorate.cluster.node.flow.inbox import (
+    Acknowledgments,
     CostCorrections,
     DoneKeys,
     FlowInbox,
@@ -307,6 +308,8 @@ class FlowThread:
                 if self._permits:
                     self._permits.ran(((one.key, one.wall_s) for one in item if _may_have_started(one)), wall_ms)
                 tasks.ended(item, now)
+            case Acknowledgments(keys=keys):
+                tasks.acknowledged(keys, now)
             case CostCorrections(costs=costs):
                 for key, cost in costs:
                     may_refund = not self._context.others.older_than("0.5")

@@ -45,6 +45,12 @@ class CostCorrections(NamedTuple):
     costs: list[tuple[int, int]]
 
 
+class Acknowledgments(NamedTuple):
+    """The keys of runs that have started on a worker, and must never be repeated."""
+
+    keys: list[int]
+
+
 class PeerMessage(NamedTuple):
     peer: str
     data: bytes
@@ -69,6 +75,7 @@ Item = (
     | list[Outcome]  # from the executor
     | DoneKeys  # from the executor
     | CostCorrections  # from the executor
+    | Acknowledgments  # from a worker
     | Running  # from the executor, on request
     | PermitsAnswer
     | Signal

@@ -105,6 +105,13 @@ class PermitsGranted:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class RunsAcknowledged:
+    """These claimed runs have started on a worker, and must never be repeated. Send this before their outcomes."""
+
+    keys: Sequence[int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class RunsSucceeded:
     """Runs that succeeded. `results` has one item per key, or is empty."""
 
@@ -207,6 +214,7 @@ Event = (
     | DoubtAnswered
     | CheckAnswered
     | PermitsGranted
+    | RunsAcknowledged
     | RunsSucceeded
     | RunsEnded
     | WriteAcked

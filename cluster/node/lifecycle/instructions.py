@@ -178,6 +178,13 @@ class MarkUnclaimed:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class Acknowledge:
+    """Record that the runs of these `(key, attempt)` claims must never be repeated. No event answers this."""
+
+    pairs: Sequence[Pair]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Fail:
     """End the claims of these failed `(key, attempt)` pairs, and answer with `FailAnswered`.
 
@@ -236,6 +243,7 @@ class GiveBack:
 Instruction = (
     Claim
     | Run
+    | Acknowledge
     | Check
     | AwaitPermits
     | ReturnPermits
@@ -266,6 +274,7 @@ class InstructionBuffer:
         self.results: list[tuple[int, bytes]] = []
         self.claimed_marks: defaultdict[str, list[Pair]] = defaultdict(list)
         self.unclaimed_marks: defaultdict[str, list[int]] = defaultdict(list)
+        self.acknowledgments: list[Pair] = []
         self.fails: list[Pair] = []
         self.releases: list[Pair] = []
         self.completed: list[Record] = []
@@ -294,6 +303,8 @@ class InstructionBuffer:
             out.append(MarkClaimed(pairs=pairs, outcome=outcome))
         for outcome, unclaimed in self.unclaimed_marks.items():
             out.append(MarkUnclaimed(keys=unclaimed, outcome=outcome))
+        if self.acknowledgments:
+            out.append(Acknowledge(pairs=self.acknowledgments))
         if self.fails:
             out.append(Fail(pairs=self.fails))
         if self.completed:

@@ -29,6 +29,7 @@ from quorate.cluster.node.lifecycle.events import (
     ReleaseAnswered,
 )
 from quorate.cluster.node.lifecycle.instructions import (
+    Acknowledge,
     Claim,
     Clear,
     Doubt,
@@ -49,7 +50,7 @@ GATHER_S_PER_KEY = 0.002
 UNAWAITED_GATHER_S = 0.050  # replaces `GATHER_S` for `_UNCLAIMED_SUCCESSES` while nothing is waiting for those marks
 REPEAT_AFTER_S = 0.2  # the delay before an unanswered call is repeated
 
-LedgerInstruction = Claim | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt | Clear
+LedgerInstruction = Claim | Acknowledge | Release | Fail | MarkClaimed | MarkUnclaimed | Doubt | Clear
 
 
 class Ledger(Protocol):
@@ -59,6 +60,7 @@ class Ledger(Protocol):
     """
 
     def claim_future(self, pairs: Sequence[Pair]) -> Future[list[ClaimAnswer]]: ...
+    def acknowledge_future(self, pairs: Sequence[Pair]) -> Future[None]: ...
     def release_future(self, pairs: Sequence[Pair]) -> Future[list[bool]]: ...
     def fail_future(self, pairs: Sequence[Pair]) -> Future[list[bool]]: ...
     def execute_future(self, keys: Sequence[int] | Sequence[Pair], *, outcome: str) -> Future[list[ExecuteAnswer]]: ...
@@ -70,6 +72,7 @@ class Ledger(Protocol):
 
 class Operation(enum.StrEnum):  # a StrEnum, because its hash is faster than that of an Enum
     CLAIM = "claim"
+    ACKNOWLEDGE = "acknowledge"
     RELEASE = "release"
     FAIL = "fail"
     MARK = "execute"
@@ -136,6 +139,8 @@ class LedgerCalls:
         match instruction:
             case Claim(pairs=pairs):
                 self._enqueue(_CLAIMS, pairs)
+            case Acknowledge(pairs=pairs):
+                self._enqueue(CallType(Operation.ACKNOWLEDGE), pairs)
             case Release(pairs=pairs):
                 self._enqueue(CallType(Operation.RELEASE), pairs)
             case Fail(pairs=pairs):
@@ -187,7 +192,8 @@ class LedgerCalls:
                 del self._in_flight[call.call_type]
             error = future.exception()
             if error is None:
-                events.append(self._event(call, future.result()))
+                if (event := self._event(call, future.result())) is not None:
+                    events.append(event)
             elif isinstance(error, OutcomeUnknown) and error.call_id is not None:
                 self.repeats += 1
                 self._to_repeat.append((now + REPEAT_AFTER_S, call, error.call_id))
@@ -231,6 +237,8 @@ class LedgerCalls:
         match operation:
             case Operation.CLAIM:
                 return self._ledger.claim_future(call.items)
+            case Operation.ACKNOWLEDGE:
+                return self._ledger.acknowledge_future(call.items)
             case Operation.RELEASE:
                 return self._ledger.release_future(call.items)
             case Operation.FAIL:
@@ -254,8 +262,8 @@ class LedgerCalls:
         self._answered.append((call, future))
         self._on_answer()
 
-    def _event(self, call: _Call, answers: Any) -> Event:
-        """Return the event for an answered call.
+    def _event(self, call: _Call, answers: Any) -> Event | None:
+        """Return the event for an answered call, if it has one.
 
         For a release or a failure, `answers` says for each key whether this node held the claim.
         """
@@ -264,6 +272,8 @@ class LedgerCalls:
         match operation:
             case Operation.CLAIM:
                 return ClaimAnswered(keys=keys, answers=answers, doubted=self._doubted(keys, answers))
+            case Operation.ACKNOWLEDGE:
+                return None
             case Operation.RELEASE:
                 return ReleaseAnswered(keys=keys, owns=answers)
             case Operation.FAIL:

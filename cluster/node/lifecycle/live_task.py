@@ -146,6 +146,7 @@ class LiveTask:
     unknown_why: str | None = None  # while CHECKING: the reason, if the answer for a key of this round was unknown
     due: float | None = None  # while SETTLING: when to run the check; while RUNNING: when its probation ends
     is_recovered: bool = False  # the previous attempt ended without a recorded outcome
+    is_acknowledged: bool = False  # a run of this record has started, and must never be repeated
     is_resolved: bool = False  # an operator has confirmed that no earlier attempt took effect
     is_partition_revoked: bool = False  # this node has lost the partition, so its next owner reads the record too
     is_stopped: bool = False  # the run has been told to stop

@@ -6,6 +6,9 @@ the task's guarantee:
 - An at-least-once task runs again.
 - An at-most-once task is abandoned: it is dead-lettered without another run.
 - An exactly-once task runs again only if its check reports that no earlier attempt took effect.
+
+A run that its worker has *acknowledged* is never repeated either, whatever the guarantee. Unlike an at-most-once task,
+the task may still be retried if that run reports a failure.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from quorate.executor import Answer, Guarantee
 # The prefix of an abandoned task's dead-letter reason. When the ledger is rebuilt, the prefix identifies the outcome.
 ABANDONED = "abandoned: "
 LOST = "its outcome is unknown"
+ACKNOWLEDGED = "had been acknowledged when it started"
 SUSPECTED = "its node died repeatedly while it was in flight, so it is suspected of causing the deaths"
 _DONE = Outcome.DONE  # every task needs it, and a member of an enum is slow to look up
 
@@ -51,6 +55,8 @@ class RunRules:
         match terms.guarantee:
             case _ if record.disposal is not None:
                 steps.dispose(task, record.disposal)
+            case _ if task.is_acknowledged:
+                self._abandon(task, f"an earlier attempt {ACKNOWLEDGED}, and {LOST}")
             case _ if task.is_resolved:  # an operator has confirmed that no earlier attempt took effect
                 steps.run(task)
             case Guarantee.AT_MOST_ONCE if may_have_run:
@@ -115,7 +121,8 @@ class RunRules:
         The run has already stopped, so the next attempt may start as soon as it is claimed.
         """
         steps, terms = self._steps, task.record.terms
-        if ended.ending in (Ending.RETURNED, Ending.MISSING):  # the executor never started it
+        is_returned = ended.ending in (Ending.RETURNED, Ending.MISSING)
+        if is_returned and not task.is_acknowledged:  # the executor never started it
             steps.release(task)
         elif task.session != self._store.session:  # the session has ended, so the claim is lost
             # Claim it even if its partition is gone. The next owner would count the lost claim as a node's death.
@@ -124,8 +131,12 @@ class RunRules:
             self._expire(task, ended.error)
         elif task.is_being_cancelled:
             self._ended_while_cancelling(task, ended)
-        elif task.is_stopped or ended.ending is Ending.LOST:  # the node stopped the run or lost its outcome
-            if terms.guarantee is Guarantee.AT_MOST_ONCE:
+        elif (
+            task.is_stopped or ended.ending is Ending.LOST or is_returned
+        ):  # stopped by the node, or without an outcome
+            if task.is_acknowledged:
+                self._abandon(task, f"attempt {task.attempt} {ACKNOWLEDGED}: {ended.error or LOST}")
+            elif terms.guarantee is Guarantee.AT_MOST_ONCE:
                 self._abandon(task, f"attempt {task.attempt}: {ended.error or LOST}")
             else:
                 steps.store_retry(task, 0.0, ended.error or LOST, rule=None)
@@ -151,7 +162,7 @@ class RunRules:
             self._steps.run(task)
 
     def _abandon(self, task: LiveTask, reason: str) -> None:
-        """Dead-letter an at-most-once task that may have run, because it must never run again."""
+        """Dead-letter a task that may have run, and must never run again."""
         self._steps.store_dead(task, f"{ABANDONED}{reason}", outcome=Outcome.ABANDONED)
 
     def _expire(self, task: LiveTask, error: str) -> None:

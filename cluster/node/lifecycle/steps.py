@@ -114,6 +114,11 @@ class Steps:
         else:
             self.claim(task)
 
+    def acknowledge(self, task: LiveTask, _: None) -> None:
+        """Record that a run must never be repeated. The run continues, and nothing waits for the ledger."""
+        task.is_acknowledged = True
+        self.out.acknowledgments.append((task.key, task.attempt))
+
     def release(self, task: LiveTask) -> None:
         """Give up the claim, so that the task can be claimed again. The current attempt must not have started."""
         task.state = State.RELEASING

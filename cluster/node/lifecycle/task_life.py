@@ -43,6 +43,7 @@ from quorate.cluster.node.lifecycle.events import (
     ReleaseAnswered,
     Revoked,
     RunAdopted,
+    RunsAcknowledged,
     RunsEnded,
     RunsSucceeded,
     SessionOpened,
@@ -100,6 +101,7 @@ class TaskLife:
             Tick: {State.SETTLING: self._check_is_due, State.RUNNING: self._probation_is_over},
             CheckAnswered: {State.CHECKING: rules.checked},
             PermitsGranted: {State.AWAITING_PERMIT: rules.permitted},
+            RunsAcknowledged: {State.RUNNING: self._steps.acknowledge},
             RunsSucceeded: {
                 State.RUNNING: rules.succeeded,
                 State.RUNNING_UNCLAIMED: rules.succeeded,
@@ -177,7 +179,7 @@ class TaskLife:
                 self._apply(MarkAnswered, event.keys, event.answers)
             case ClaimAnswered():
                 self._claims_answered(event)
-            case WriteAcked() | ReleaseAnswered() | PermitsGranted():
+            case WriteAcked() | ReleaseAnswered() | PermitsGranted() | RunsAcknowledged():
                 self._apply(type(event), event.keys, repeat(None))
             case RunsEnded():
                 self._apply(RunsEnded, [ended.key for ended in event.endings], event.endings)
@@ -253,13 +255,16 @@ class TaskLife:
         HELD      Refused, because an open session holds the key or the key is in doubt.
         STALE     Refused, because the key has moved on to a later attempt.
         EXECUTED  Refused, because the key is already marked.
+
+        ACKNOWLEDGED is like RECOVER, but the earlier attempt must not be repeated.
         """
         answer, is_doubted = detail
         store, steps = self._store, self._steps
         match answer.kind:
-            case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED:
+            case ClaimKind.GO | ClaimKind.RECOVER | ClaimKind.RESOLVED | ClaimKind.ACKNOWLEDGED:
                 task.attempt, task.session = answer.attempt, answer.session
-                task.is_recovered = answer.kind is ClaimKind.RECOVER
+                task.is_recovered = answer.kind in (ClaimKind.RECOVER, ClaimKind.ACKNOWLEDGED)
+                task.is_acknowledged |= answer.kind is ClaimKind.ACKNOWLEDGED
                 task.is_resolved = answer.kind is ClaimKind.RESOLVED
                 if answer.session != store.session:
                     steps.claim_again(task)  # the claim was lost with its session, and the next claim recovers it

@@ -18,7 +18,7 @@ from itertools import count
 from typing import Protocol
 
 from quorate.cluster.clocks import wall_clock_ms
-from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.inbox import Acknowledgments, FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.workers.adoption import Ticket, seal_ticket
@@ -254,6 +254,8 @@ class ExecutorProxy:
         is_open = self._open.__contains__
         if report.room is not None and self._update_room(report.room, report):
             self._inbox.wake()
+        if keys := [key for key in report.acknowledged if self._open.get(key, _CHECK) != _CHECK]:
+            self._inbox.put(Acknowledgments(keys))
         if report.output:
             self._reports.printed([(key, text[-OUTPUT_CHARACTERS_MAX:]) for key, text in report.output if is_open(key)])
         if report.progress:

@@ -162,6 +162,7 @@ class Report(_Message, frozen=True):
         room: The room after these outcomes, if it has changed.
         descriptions: Those that were asked for or have changed, by handler and kind.
         forgets: Whether the host must forget all earlier descriptions, because the worker no longer updates them.
+        acknowledged: The runs that have started and must never be repeated. Each new host gets them again.
     """
 
     outcomes: list[Outcome] = []
@@ -173,6 +174,7 @@ class Report(_Message, frozen=True):
     room: Room | None = None
     descriptions: dict[HandlerKind, Description] = {}
     forgets: bool = False
+    acknowledged: list[int] = []
 
 
 class Beat(_Message, frozen=True):

@@ -28,6 +28,7 @@ COMMANDS: dict[str, list[Any]] = {
     "renew": [Opcode.RENEW, SESSION],
     "reserve": [Opcode.RESERVE, SESSION, 2000],
     "claim": [Opcode.CLAIM, SESSION, [1, 0, 1, 0, 1, 0]],
+    "acknowledge": [Opcode.ACKNOWLEDGE, SESSION, [2, 1]],
     "release": [Opcode.RELEASE, SESSION, [1, 1]],
     "fail": [Opcode.FAIL, SESSION, [2, 1]],
     "doubt": [Opcode.DOUBT, SESSION, "why", [3, 1]],

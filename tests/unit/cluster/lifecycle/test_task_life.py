@@ -22,6 +22,7 @@ from quorate.cluster.node.lifecycle.events import (
     RecordsArrived,
     ReleaseAnswered,
     Revoked,
+    RunsAcknowledged,
     RunsEnded,
     RunsSucceeded,
     SessionOpened,
@@ -31,6 +32,7 @@ from quorate.cluster.node.lifecycle.events import (
     WriteAcked,
 )
 from quorate.cluster.node.lifecycle.instructions import (
+    Acknowledge,
     Check,
     Claim,
     Clear,
@@ -330,6 +332,40 @@ def test_an_expired_first_attempt_is_marked_expired_and_an_expired_retry_is_dead
 @pytest.mark.parametrize("kind", [ClaimKind.STALE, ClaimKind.EXECUTED])
 def test_a_stale_or_executed_record_is_completed(kind: ClaimKind) -> None:
     assert Flow(record()).handle(claimed(kind, 0)) == DONE_OFFSET
+
+
+def acknowledged_flow() -> Flow:
+    flow = Flow(record(terms=LEAST))
+    assert flow.handle(claimed(ClaimKind.GO), RunsAcknowledged(keys=[1])) == [Acknowledge(pairs=[(1, 1)])]
+    return flow
+
+
+@pytest.mark.parametrize(
+    "events",
+    [
+        [ended(Ending.LOST)],
+        [ended(Ending.RETURNED)],
+        [LeaseChanged(is_held=False), ended(Ending.CANCELLED)],
+        [SessionOpened(session=6), ended(Ending.LOST), claimed(ClaimKind.RECOVER, 2, session=6)],
+    ],
+    ids=["lost", "returned", "stopped by the lease", "lost before the ledger knew"],
+)
+def test_an_acknowledged_run_without_an_outcome_is_abandoned(events: list[object]) -> None:
+    [dead] = acknowledged_flow().handle(*events)
+    assert isinstance(dead, StoreDead)
+    assert (dead.outcome, "had been acknowledged" in dead.reason) == (Outcome.ABANDONED, True)
+
+
+def test_a_task_is_abandoned_if_the_ledger_has_an_acknowledgment_of_its_lost_attempt() -> None:
+    why = "abandoned: an earlier attempt had been acknowledged when it started, and its outcome is unknown"
+    assert Flow(record(terms=LEAST)).handle(claimed(ClaimKind.ACKNOWLEDGED, 2)) == [
+        StoreDead(key=1, attempt=2, reason=why, error=why, outcome=Outcome.ABANDONED)
+    ]
+
+
+def test_an_acknowledged_run_succeeds_or_is_retried_as_usual() -> None:
+    assert acknowledged_flow().handle(RunsSucceeded(keys=[1])) == execute()
+    assert [type(each) for each in acknowledged_flow().handle(ended(Ending.FAILED, 1.0))] == [StoreRetry]
 
 
 def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> None:
@@ -749,7 +785,7 @@ class RandomShell:
         self.pending: list[Instruction] = []
         self.last: object = None  # the last event about the key
         self.attempt, self.session, self.after = 0, 1, 0
-        self.is_recovered = self.may_run = False
+        self.is_acknowledged = self.is_recovered = self.may_run = False
         self.ran: set[int] = set()
         self.settled = self.is_given_back = False
 
@@ -764,7 +800,7 @@ class RandomShell:
             elif self.rng.random() < 0.1:
                 self.handle(LeaseChanged(is_held=self.rng.random() < 0.7))
             elif self.is_given_back:
-                self.settled = self.is_given_back = False
+                self.settled = self.is_given_back = self.is_acknowledged = False
                 self.handle(RecordsArrived(records=[record(terms=self.terms)]))
             elif self.pending:
                 self.handle(self.answer(self.pending.pop(self.rng.randrange(len(self.pending)))))
@@ -789,7 +825,8 @@ class RandomShell:
                 kind = self.rng.choice(tuple(ClaimKind))
                 if kind in TAKEN:
                     self.attempt += 1
-                    self.is_recovered = kind is ClaimKind.RECOVER
+                    self.is_recovered = kind in (ClaimKind.RECOVER, ClaimKind.ACKNOWLEDGED)
+                    self.is_acknowledged |= kind is ClaimKind.ACKNOWLEDGED
                     self.may_run = self.terms.guarantee is not Guarantee.EXACTLY_ONCE or not self.is_recovered
                 if kind is ClaimKind.HELD:
                     return claimed(kind, max(1, self.attempt), session=self.rng.choice((self.session, 99)))
@@ -823,6 +860,7 @@ class RandomShell:
                 assert run.attempt not in self.ran
                 assert session == self.session
                 assert not (self.terms.guarantee is Guarantee.AT_MOST_ONCE and self.is_recovered)
+                assert not self.is_acknowledged
                 self.ran.add(run.attempt)
             case MarkClaimed(pairs=[(1, attempt)], outcome=outcome), _:
                 assert attempt == self.attempt
@@ -831,7 +869,8 @@ class RandomShell:
                     "dead": isinstance(self.last, WriteAcked),
                     "cancelled": isinstance(self.last, RunsEnded),
                     "expired": isinstance(self.last, RunsEnded) and not self.is_recovered,
-                    "abandoned": isinstance(self.last, WriteAcked) and self.terms.guarantee is Guarantee.AT_MOST_ONCE,
+                    "abandoned": isinstance(self.last, WriteAcked)
+                    and (self.terms.guarantee is Guarantee.AT_MOST_ONCE or self.is_acknowledged),
                 }
                 assert allowed[outcome]
             case Fail(pairs=[(1, attempt)]), WriteAcked():

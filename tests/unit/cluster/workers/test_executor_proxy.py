@@ -6,7 +6,7 @@ import math
 
 import pytest
 
-from quorate.cluster.node.flow.inbox import DoneKeys, FlowInbox
+from quorate.cluster.node.flow.inbox import Acknowledgments, DoneKeys, FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.lifecycle.events import RunAdopted, SessionOpened
 from quorate.cluster.node.lifecycle.live_task import Record, Terms
@@ -139,3 +139,9 @@ def test_the_host_computes_the_room_of_the_worker_less_the_tasks_in_transit():
     rooms.received = 1
     host.proxy.reported(rooms.report(capacity(), (), (), {}))
     assert host.proxy.capacity().room("send", "") == room
+
+
+def test_a_worker_can_acknowledge_only_its_unfinished_runs(host):
+    assert host.report(acknowledged=[1, 2]) == [Acknowledgments([1])]
+    host.report(done=[1])
+    assert host.report(acknowledged=[1]) == []

@@ -78,3 +78,14 @@ def test_large_outcomes_are_divided_among_reports():
     runs = holding(1, 2, 3)
     runs.ended(Outcome(key, key, Status.DONE, bytes(FRAME_BYTES // 2)) for key in (1, 2, 3))
     assert [[each.key for each in report.outcomes] for report in runs.take_reports()] == [[1, 2], [3]]
+
+
+def test_each_host_gets_an_acknowledgment_once_and_before_the_outcome():
+    runs = holding(1, 2)
+    runs.acknowledged([1, 1, 3])
+    assert runs.has_unreported
+    assert (runs.take_reports(), runs.take_reports()) == ([Report(acknowledged=[1])], [])
+    runs.ended([FAILED])
+    assert runs.adopted([1]) == [2]
+    runs.acknowledged([2])
+    assert runs.take_reports() == [Report(acknowledged=[1]), Report(outcomes=[FAILED])]

@@ -224,3 +224,41 @@ def test_a_key_without_an_attempt_left_is_refused_and_its_neighbours_are_not_cla
     with pytest.raises(Refusal, match="no attempt left"):
         ledger.do(operations.claim([(5, 0), (6, (1 << 31) - 1)]), a)
     assert len(ledger.machine.claims) == 0
+
+
+def test_an_acknowledgment_outlasts_takeovers_releases_and_snapshots_until_the_mark(ledger: Driver) -> None:
+    a, b = ledger.open("a"), ledger.open("b")
+    ledger.do(operations.claim([(5, 0), (6, 0)]), a)
+    ledger.do(operations.acknowledge([(5, 1)]), a)
+    assert claim(ledger, b, 5, 0) == ("HELD", 1, a)
+    ledger.close(a)
+    ledger.reload()
+    assert (claim(ledger, b, 5, 0), claim(ledger, b, 6, 0)) == (("ACKNOWLEDGED", 2, b), ("RECOVER", 2, b))
+    ledger.do(operations.release([(5, 2)]), b)
+    assert claim(ledger, b, 5, 0) == ("ACKNOWLEDGED", 3, b)
+    assert ledger.do(operations.execute([(5, 3)], "abandoned"), b) == [operations.ExecuteAnswer.NEW]
+    assert ledger.machine.claims.get(5) is None
+
+
+@pytest.mark.parametrize(("has_failed", "kind"), [(True, "GO"), (False, "RECOVER")])
+def test_a_retry_starts_unacknowledged(ledger: Driver, has_failed: bool, kind: str) -> None:
+    a, b, c = ledger.open("a"), ledger.open("b"), ledger.open("c")
+    claim(ledger, a, 5, 0)
+    ledger.do(operations.acknowledge([(5, 1)]), a)
+    if has_failed:
+        ledger.do(operations.fail([(5, 1)]), a)
+    ledger.close(a)
+    assert claim(ledger, b, 5, 1) == (kind, 2, b)
+    ledger.close(b)
+    assert claim(ledger, c, 5, 1) == ("RECOVER", 3, c)
+
+
+def test_an_acknowledgment_applies_only_to_its_own_attempt(ledger: Driver) -> None:
+    a = ledger.open("a")
+    for key in (5, 6):
+        claim(ledger, a, key, 1)
+    ledger.do(operations.acknowledge([(5, 1), (6, 2), (6, 1), (7, 1)]), a)
+    assert [(each.key, each.acknowledged) for each in ledger.machine.claims.all()] == [(5, False), (6, True)]
+    ledger.close(a)
+    with pytest.raises(Refusal, match="closed"):
+        ledger.do(operations.acknowledge([(5, 2)]), a)
