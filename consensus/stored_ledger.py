@@ -221,8 +221,9 @@ class StoredLedger:
         data = path.read_bytes()
         header = read_header(data, FileKind.SNAPSHOT, name=str(path), cluster=None, node=None)
         snapshot = decode_snapshot(data, str(path), None)
+        del data
         self.cluster, self.node, self.members = header.cluster, header.node, snapshot.head.members
-        self._ledger.load(snapshot.sections)
+        self._ledger.load(snapshot.take_sections())
         self._before, self._last = snapshot.head.before, snapshot.head.last
         self._advance_time([self._before, self._last])
 
@@ -238,7 +239,7 @@ class StoredLedger:
                 start = storage.snapshots.newest()
                 reconcile_journal(storage.journal, start)
                 if start is not None:
-                    self._ledger.load(start.sections)
+                    self._ledger.load(start.take_sections())
                 applied = 0 if start is None else start.head.index
                 entries = storage.journal[:]
                 if len(entries) < 2:

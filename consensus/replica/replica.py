@@ -205,14 +205,14 @@ class Replica:
 
     def _load(self, snapshot: Snapshot) -> None:
         """Load a verified snapshot. Raise `DataDirectoryError` if an incompatible version wrote it."""
+        self.snapshots.loaded(snapshot)
         try:
-            self.ledger.load(snapshot.sections)
+            self.ledger.load(snapshot.take_sections())
         except (ValueError, TypeError, KeyError, IndexError) as error:
             raise DataDirectoryError(
                 f"the snapshot at entry {snapshot.head.index} of {self.node} was written by a version that this "
                 f"program cannot read ({error}): run the version that wrote it, or {REJOIN_ADVICE}"
             ) from error
-        self.snapshots.loaded(snapshot)
         self._exclude_old_peers()
 
     def _exclude_old_peers(self) -> None:

@@ -19,8 +19,9 @@ import re
 import struct
 import threading
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import msgpack
@@ -35,6 +36,7 @@ from quorate.consensus.storage.temporary_file import TemporaryFile
 KEPT = 2  # the older snapshot is the fallback if the newest is corrupt
 WRITE_BYTES = 1 << 20  # per write; `TemporaryFile` flushes between writes
 SECTION_VERSION = 1
+HEADER_BYTES_MAX = 1 << 16
 _SECTION = struct.Struct("<QIHH")
 _CRC_COVERED = struct.Struct("<QHH")  # the fields of `_SECTION` other than the CRC itself
 _DIGEST_BYTES = hashlib.sha256().digest_size
@@ -42,6 +44,7 @@ _HEAD = "head"
 _NAME = re.compile(r"snapshot-(\d{20})-(\d{20})")
 _TEMPORARY = re.compile(r"snapshot-(writing|receiving)-\d+\.tmp")
 
+Read = Callable[[int, int], bytes]  # returns a part of a file, given its offset and its size
 Install = Callable[[str, LogEntry], None]  # renames a temporary file, given its name and the snapshot's last entry
 
 
@@ -70,6 +73,12 @@ class Snapshot:
 
     head: SnapshotHead
     sections: list[tuple[str, bytes]]
+
+    def take_sections(self) -> Iterator[tuple[str, bytes]]:
+        """Yield the sections and remove them, so that each can be freed once it is loaded."""
+        self.sections.reverse()
+        while self.sections:
+            yield self.sections.pop()
 
 
 class SnapshotStore:
@@ -103,7 +112,9 @@ class SnapshotStore:
                 return verified
             for name in reversed(self._names()):
                 try:
-                    return decode_snapshot(self._disk.read(name), name, self._cluster)
+                    return read_snapshot(
+                        partial(self._disk.read, name), self._disk.size_bytes(name), name, self._cluster
+                    )
                 except Damaged as damage:
                     self._corrupt.add(name)
                     self.damaged.append(f"{name} is damaged at byte {damage.offset} ({damage}).")
@@ -302,10 +313,11 @@ class SnapshotReceiver:
         """Verify, flush and rename the snapshot. If it is not the announced one, delete it and raise `ValueError`."""
         index, term, size_bytes, sha256 = self.wanted
         try:
-            data = b"" if self.ended else self._disk.read(self._file.name)
-            if len(data) != size_bytes or data[-_DIGEST_BYTES:] != sha256:
+            read = partial(self._disk.read, self._file.name)
+            is_whole = not self.ended and self._disk.size_bytes(self._file.name) == size_bytes >= _DIGEST_BYTES
+            if not is_whole or read(size_bytes - _DIGEST_BYTES, _DIGEST_BYTES) != sha256:
                 raise Damaged(0, "it does not match the announced snapshot")
-            snapshot = decode_snapshot(data, "the snapshot", self._cluster)
+            snapshot = read_snapshot(read, size_bytes, "the snapshot", self._cluster)
             if snapshot.head.last[1:] != (index, term):
                 raise Damaged(0, f"it ends at entry {snapshot.head.index}, not {index}")
         except (ValueError, DataDirectoryError) as error:
@@ -319,20 +331,26 @@ class SnapshotReceiver:
 
 
 def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
-    """Decode and verify a snapshot. If `cluster` is `None`, any cluster is accepted.
+    """Like `read_snapshot`, for a file that is in memory."""
+    return read_snapshot(lambda offset, size: data[offset : offset + size], len(data), name, cluster)
+
+
+def read_snapshot(read: Read, size_bytes: int, name: str, cluster: str | None) -> Snapshot:
+    """Decode and verify a snapshot, without a second copy in memory. If `cluster` is `None`, any cluster is accepted.
 
     Raise `Damaged` if it is corrupt, or `DataDirectoryError` for another cluster or a newer format.
     """
-    header = read_header(data, FileKind.SNAPSHOT, name=name, cluster=cluster, node=None)
-    end = len(data) - _DIGEST_BYTES
+    start = read(0, min(size_bytes, HEADER_BYTES_MAX))
+    header = read_header(start, FileKind.SNAPSHOT, name=name, cluster=cluster, node=None)
+    end = size_bytes - _DIGEST_BYTES
     if end < header.size_bytes:
-        raise Damaged(len(data), "the snapshot is truncated")
+        raise Damaged(size_bytes, "the snapshot is truncated")
     sections: list[tuple[str, bytes]] = []
-    offset = header.size_bytes
+    offset, digest = header.size_bytes, hashlib.sha256(start[: header.size_bytes])
     while offset < end:
-        section, offset = _read_section(data, offset, end)
+        section, offset = _read_section(read, offset, end, digest.update)
         sections.append(section)
-    if hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
+    if digest.digest() != read(end, _DIGEST_BYTES):
         raise Damaged(end, "its SHA-256 does not match")
     if not sections or sections[0][0] != _HEAD:
         raise Damaged(header.size_bytes, "the first section is not the snapshot head")
@@ -340,22 +358,24 @@ def decode_snapshot(data: bytes, name: str, cluster: str | None) -> Snapshot:
     return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1]), founding), sections=sections[1:])
 
 
-def _read_section(data: bytes, offset: int, end: int) -> tuple[tuple[str, bytes], int]:
+def _read_section(read: Read, offset: int, end: int, digest: Callable[[bytes], None]) -> tuple[tuple[str, bytes], int]:
     """Return the `(name, data)` of the section at `offset`, and the offset of the next section."""
     name_start = offset + _SECTION.size
     if name_start > end:
         raise Damaged(offset, "the snapshot is truncated")
-    length, checksum, name_length, version = _SECTION.unpack_from(data, offset)
-    start = name_start + name_length
-    stop = start + length
+    fields = read(offset, _SECTION.size)
+    length, checksum, name_length, version = _SECTION.unpack(fields)
+    stop = name_start + name_length + length
     if stop > end:
         raise Damaged(offset, "a section is truncated")
-    view = memoryview(data)
-    if crc32c(view[name_start:stop], crc32c(_CRC_COVERED.pack(length, name_length, version))) != checksum:
+    data = read(name_start, name_length + length)
+    if crc32c(data, crc32c(_CRC_COVERED.pack(length, name_length, version))) != checksum:
         raise Damaged(offset, "the checksum of a section does not match")
     if version > SECTION_VERSION:
         raise DataDirectoryError(f"a section of the snapshot has format {version}: run the newer version")
-    return (data[name_start:start].decode(), data[start:stop]), stop
+    digest(fields)
+    digest(data)
+    return (data[:name_length].decode(), data[name_length:]), stop
 
 
 def _decode_head(value: Any, founding: Founding | None) -> SnapshotHead:

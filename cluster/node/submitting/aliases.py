@@ -148,8 +148,10 @@ class AliasTable:
         return chain([bytes(msgpack.packb(self._assigned))], self._tasks.freeze())
 
     def load(self, pieces: Sequence[bytes], version: int) -> None:
-        self._assigned = msgpack.unpackb(pieces[0]) if pieces else 0
-        self._tasks.load(pieces[1:])
+        """Empty the ledger's list of pieces while loading it, so that memory holds each alias only once."""
+        unread = pieces if isinstance(pieces, list) else list(pieces)
+        self._assigned = msgpack.unpackb(unread.pop(0)) if unread else 0
+        self._tasks.load(unread.pop(0) for _ in range(len(unread)))
 
 
 class AliasChanges:

@@ -8,7 +8,7 @@ thread may read.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Generic, TypeVar
 from zlib import crc32
 
@@ -120,7 +120,7 @@ class PackedMap(Generic[Key]):
         # Insertion order follows the log, so it is the same on all nodes.
         return in_pieces(dict(self._shards).items(), PIECE_BYTES, PIECE_SHARDS)
 
-    def load(self, pieces: Sequence[bytes]) -> None:
+    def load(self, pieces: Iterable[bytes]) -> None:
         shards = {number: data for piece in pieces for number, data in msgpack.unpackb(piece)}
         self._count = sum(_split(data)[0] for data in shards.values())
         self._shards, self._last_entry_bytes = shards, {}

@@ -120,7 +120,8 @@ def test_a_used_table_survives_a_snapshot_and_shuts_out_older_nodes():
     table, copy = AliasTable(), AliasTable()
     assert (table.is_unused, table.protocol_min) == (True, 0)
     assign(table, [AliasRow("a", 1, 0), AliasRow("a", 2, 0)])
-    copy.load(list(table.freeze()), table.version)
+    copy.load(pieces := list(table.freeze()), table.version)
+    assert pieces == []  # so that memory does not hold the aliases twice
     assert (copy.key_of("a"), len(copy), copy.is_unused) == (2, 1, False)
     assert copy.protocol_min == LINK_PROTOCOL_0_6 <= PROTOCOL_MAX
     copy.load([], 0)

@@ -67,6 +67,7 @@ def test_a_snapshot_comes_back_with_head_and_sections() -> None:
     assert found.head == head
     assert isinstance(found.head.last, tuple)  # the library compares entries as tuples
     assert found.sections == [("executed", b"x" * 3_000_000), ("empty", b"")]
+    assert ([name for name, _ in found.take_sections()], found.sections) == (["executed", "empty"], [])
     assert snapshots(disk) == [f"snapshot-{7:020d}-{3:020d}"]
 
 
