@@ -9,18 +9,19 @@ from typing import Any
 
 from billiard.einfo import ExceptionInfo
 from celery import states
-from celery.app.trace import build_tracer
+from celery.app import trace
 from celery.exceptions import Terminated, WorkerLostError
 
 from quorate.cluster.celery_apps.messages import Message, Packed, unpack
 from quorate.cluster.celery_apps.task_runs import RECORDED, QueuedTask
+from quorate.cluster.celery_apps.time_limits import was_killed_by_limit
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Answer, CheckResult, Context, checks
 from quorate.executor.internal_api import ask
 
 
 def report_ending(queued: QueuedTask, key: int, message: Message, error: str) -> None:
-    """Report a dead task as a lost worker. Without an `error`, report a task that was to be terminated."""
+    """Report a dead task as a lost worker or a timeout. Without an `error`, report a task that was to be terminated."""
     client, task_id = queued.broker.client, message["headers"]["id"]
     if error.startswith(RECORDED) or queued.state(task_id) in (states.SUCCESS, states.REVOKED):
         return
@@ -32,6 +33,9 @@ def report_ending(queued: QueuedTask, key: int, message: Message, error: str) ->
     if not error and client.status(key).state is not TaskState.CANCELLED:
         return
     request = queued.request(message)
+    if was_killed_by_limit(error):
+        request.on_timeout(False, request.time_limits[0] or queued.task.time_limit)
+        return
     try:
         raise WorkerLostError(f"Worker exited prematurely: {error}") if error else Terminated("SIGTERM")
     except (WorkerLostError, Terminated):
@@ -64,8 +68,8 @@ class TaskCheck:
         result = ask(self.check, context, request.args, request.kwargs)
         if result.answer is Answer.DONE and queued.state(request.id) != states.SUCCESS:
             with _replaced(task, run=lambda *args, **kwargs: None):
-                trace = build_tracer(task.name, task, hostname=request.hostname, app=queued.worker.app)
-                trace(request.id, request.args, request.kwargs, vars(request._context))
+                tracer = trace.build_tracer(task.name, task, hostname=request.hostname, app=queued.worker.app)
+                tracer(request.id, request.args, request.kwargs, vars(request._context))
         return result
 
 

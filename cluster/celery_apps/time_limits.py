@@ -6,19 +6,25 @@ which leaves SIGALRM to the task.
 
 from __future__ import annotations
 
+import ctypes
 import faulthandler
 import os
 import signal
+import struct
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cache
 from types import FrameType
 
 import psutil
 from billiard.exceptions import SoftTimeLimitExceeded
 
-EXIT_AFTER_S = 5.0  # if the task is still running this long after its hard limit, the process exits
+EXIT_AFTER_S = 5.0  # if the task is still running this long after its hard limit, the process is killed
+AFTER_S_MAX = 1e9
+KILL_SIGNAL = signal.SIGRTMAX  # nothing else sends it, so the exit status records the cause
 
 
 class HardTimeLimit(BaseException):
@@ -55,18 +61,44 @@ def time_limits(soft_s: float | None, hard_s: float | None, on_soft: Callable[[]
     ]
     for number in (soft, hard):
         signal.signal(number, interrupt)
-    if hard_s:  # this watchdog needs no GIL, so it also ends C code that never returns
-        faulthandler.dump_traceback_later(hard_s + EXIT_AFTER_S, exit=True, file=sys.__stderr__ or sys.stderr)
+    if hard_s:
+        _kill_after(hard_s + EXIT_AFTER_S)
     try:
         for timer in timers:
             timer.start()
         yield
     finally:
         is_running = False
-        if os.getpid() == process.pid:  # a child that the task has forked has none of these threads
-            faulthandler.cancel_dump_traceback_later()
+        if os.getpid() == process.pid:  # a child that the task has forked has none of these timers
+            if hard_s:
+                _kill_after(0.0)
             for timer in timers:
                 timer.cancel()
+
+
+def was_killed_by_limit(error: str) -> bool:
+    """Return whether the error of a dead task says that its process was killed for ignoring the hard time limit."""
+    return f"signal {KILL_SIGNAL.name}" in error
+
+
+def _kill_after(after_s: float) -> None:
+    """Have the kernel kill this process later, which also ends C code that holds the GIL. 0 cancels that."""
+    library, timer = _kernel_timer(os.getpid())
+    seconds, nanoseconds = divmod(int(min(after_s, AFTER_S_MAX) * 1e9), 10**9)
+    if library.timer_settime(timer, 0, struct.pack("4l", 0, 0, seconds, nanoseconds), None):  # struct itimerspec
+        raise OSError(ctypes.get_errno(), "the timer for the hard time limit cannot be set")
+
+
+@cache
+def _kernel_timer(pid: int) -> tuple[ctypes.CDLL, ctypes.c_void_p]:
+    """Create the POSIX timer of this process. Its signal prints the stacks first."""
+    library, timer = ctypes.CDLL("librt.so.1", use_errno=True), ctypes.c_void_p()
+    signal.signal(KILL_SIGNAL, signal.SIG_DFL)
+    faulthandler.register(KILL_SIGNAL, file=sys.__stderr__ or sys.stderr, chain=True)
+    event = struct.pack("Pii", 0, KILL_SIGNAL, 0).ljust(64, b"\0")  # struct sigevent, with SIGEV_SIGNAL
+    if library.timer_create(time.CLOCK_MONOTONIC, event, ctypes.byref(timer)):
+        raise OSError(ctypes.get_errno(), "the timer for the hard time limit cannot be created")
+    return library, timer
 
 
 def _programs(process: psutil.Process) -> list[psutil.Process]:

@@ -10,7 +10,9 @@ import logging
 import multiprocessing.util
 import os
 import signal
+import socket
 import sys
+import threading
 import time
 from collections.abc import Sequence
 from contextlib import suppress
@@ -18,19 +20,21 @@ from functools import partial
 from typing import Any
 
 from celery import _state, signals
-from celery.app.trace import build_tracer, setup_worker_optimizations
+from celery.app import trace
 from celery.app.utils import find_app
 from celery.worker import WorkController
 
 from quorate.cluster.celery_apps.broker import SCHEME, Broker
 from quorate.cluster.celery_apps.declarations import declare_all
+from quorate.cluster.celery_apps.differences import check_differences
 from quorate.cluster.celery_apps.inspection import worker_name
 from quorate.cluster.celery_apps.transport import Transport
+from quorate.cluster.values.configuration.module_sources import SHUTDOWN_VARIABLE
 from quorate.cluster.values.errors import QuorateError, SettingsError
 from quorate.executor import on_worker_start, on_worker_stop
 from quorate.executor.internal_api import is_checking
 
-_log = logging.getLogger(__name__)
+STOPPING, STOPPED = signal.SIGUSR1, signal.SIGUSR2  # for the process that sends the shutdown signals
 
 
 class Worker(WorkController):  # type: ignore[misc]
@@ -39,7 +43,7 @@ class Worker(WorkController):  # type: ignore[misc]
     is_quorate = True
 
     def on_before_init(self, **options: Any) -> None:
-        setup_worker_optimizations(self.app, self.hostname)
+        trace.setup_worker_optimizations(self.app, self.hostname)
         signals.celeryd_init.send(sender=self.hostname, instance=self, conf=self.app.conf, options=options)
 
     def on_init_blueprint(self) -> None:
@@ -49,9 +53,22 @@ class Worker(WorkController):  # type: ignore[misc]
         if not signals.setup_logging.send(sender=None, **settings):
             if not logging.getLogger("celery.app.trace").level:  # the history records each run already
                 logging.getLogger("celery.app.trace").setLevel(logging.WARNING)
+            _configure_root_logger()
             signals.after_setup_logger.send(sender=None, logger=logging.getLogger(), **settings)
             signals.after_setup_task_logger.send(sender=None, logger=logging.getLogger("celery.task"), **settings)
-        setup_worker_optimizations(self.app, self.hostname)
+        trace.setup_worker_optimizations(self.app, self.hostname)
+
+
+def _configure_root_logger() -> None:
+    """Set the level and the handler that the node would set later, because it leaves a configured logger alone.
+
+    Each worker process replaces this handler with the node's, unless a receiver has given it a format or a filter.
+    """
+    root = logging.getLogger()
+    if not any(each.level <= logging.INFO for each in root.handlers):
+        root.addHandler(logging.StreamHandler())
+        if root.level == logging.WARNING:  # Python's default
+            root.setLevel(logging.INFO)
 
 
 def start(app_name: str, queues: Sequence[str], name: str) -> None:
@@ -67,20 +84,13 @@ def start(app_name: str, queues: Sequence[str], name: str) -> None:
         )
     transport.broker.client  # noqa: B018 - raises now if it has no address
     signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
-    _warn_of_differences(worker)
+    check_differences(worker)
     declare_all(worker, transport.broker)
     on_worker_start(partial(_start_process, worker))
     on_worker_stop(partial(_stop_process, worker))
     lifecycle = (signals.worker_ready, signals.worker_shutting_down, signals.worker_shutdown)
     if any(each.receivers for each in lifecycle) and not is_checking():
         _fork_lifecycle(worker, transport.broker)
-
-
-def _warn_of_differences(worker: Any) -> None:
-    if steps := [str(step) for kind in ("worker", "consumer") for step in worker.app.steps[kind]]:
-        _log.warning("Celery's boot steps are not started: %s; use the signal worker_ready", ", ".join(steps))
-    if worker.max_memory_per_child:
-        _log.warning("worker_max_memory_per_child has no effect: use worker_max_tasks_per_child or --worker-memory-mb")
 
 
 def _start_process(worker: Any) -> None:
@@ -95,8 +105,8 @@ def _start_process(worker: Any) -> None:
     ]
     if readers and app.conf.worker_redirect_stdouts:
         app.log.redirect_stdouts(app.conf.worker_redirect_stdouts_level)
-    for name, task in app.tasks.items():
-        task.__trace__ = build_tracer(name, task, app.loader, worker.hostname, app=app)
+    for name, task in app.tasks.items():  # Sentry has replaced `trace.build_tracer` by now
+        task.__trace__ = trace.build_tracer(name, task, app.loader, worker.hostname, app=app)
     signals.worker_process_init.send(sender=None)
 
 
@@ -110,7 +120,7 @@ def _fork_lifecycle(worker: Any, broker: Broker) -> None:
     A receiver of `worker_ready` may publish tasks or start threads. The preloader can do neither: the node serves its
     API only when a worker has started, and a process with threads cannot fork safely.
     """
-    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR2])
+    blocked = signal.pthread_sigmask(signal.SIG_BLOCK, [STOPPING, STOPPED])
     if pid := os.fork():
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
         atexit.register(_end_lifecycle, pid)
@@ -118,20 +128,39 @@ def _fork_lifecycle(worker: Any, broker: Broker) -> None:
     try:
         parent = os.getppid()
         multiprocessing.util._run_after_forkers()  # type: ignore[attr-defined]
+        threading.Thread(target=_await_shutdown, name="shutdown", daemon=True).start()
         while os.getppid() == parent and not signal.sigpending() and not _is_reachable(broker):
             time.sleep(0.2)
         signals.worker_ready.send(sender=worker.consumer)
-        while os.getppid() == parent and not signal.sigtimedwait([signal.SIGUSR2], 60):
-            pass
+        received = _await_signal(parent, [STOPPING, STOPPED])
         signals.worker_shutting_down.send(sender=worker.hostname, sig="SIGTERM", how="Warm", exitcode=0)
+        if received == STOPPING:
+            _await_signal(parent, [STOPPED])
         signals.worker_shutdown.send(sender=worker)
         sys.stderr.flush()
     finally:
         os._exit(0)
 
 
+def _await_shutdown() -> None:
+    """Send this process `STOPPING` when the node or worker starts to shut down. An embedded node does not report that."""
+    with suppress(OSError, KeyError), socket.socket(socket.AF_UNIX) as connection:
+        connection.connect(f"\0{os.environ[SHUTDOWN_VARIABLE]}")
+        with suppress(ConnectionResetError):
+            connection.recv(1)
+        os.kill(os.getpid(), STOPPING)
+
+
+def _await_signal(parent: int, numbers: Sequence[int]) -> int:
+    """Return the first of these signals to arrive, or `STOPPED` if the preloader has died."""
+    while os.getppid() == parent:
+        if received := signal.sigtimedwait(numbers, 60):
+            return received.si_signo
+    return STOPPED
+
+
 def _end_lifecycle(pid: int) -> None:
-    os.kill(pid, signal.SIGUSR2)
+    os.kill(pid, STOPPED)
     os.waitpid(pid, 0)
 
 

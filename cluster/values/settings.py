@@ -200,7 +200,10 @@ class NodeSettings:
         False, "Keep reloaded handlers even if their first runs fail, instead of rolling back. For development."
     )
     grace_s: float = option(
-        10.0, "Graceful shutdown period: how long running tasks may continue after SIGTERM.", between=(0.0, 86_400.0)
+        10.0,
+        "Graceful shutdown period: how long running tasks may continue after SIGTERM. With --celery-app, the default is "
+        "one day.",
+        between=(0.0, 86_400.0),
     )
     log: str = option(
         LogForm.TEXT.value,

@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from quorate.cluster.cli.deployment.celery_shutdown import CeleryShutdown
 from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
@@ -106,7 +107,8 @@ def node(
         if check:
             _check(settings, json_output=json_output)
         else:
-            _run(settings, context.obj or DEFAULT_TIMINGS, json_output=json_output)
+            shutdown = CeleryShutdown(context, settings.celery_app, settings.grace_s)
+            _run(settings, context.obj or DEFAULT_TIMINGS, shutdown, json_output=json_output)
 
 
 def _check(settings: NodeSettings, *, json_output: bool) -> None:
@@ -138,7 +140,7 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     print_findings([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
 
 
-def _run(settings: NodeSettings, timings: Timings, *, json_output: bool) -> None:
+def _run(settings: NodeSettings, timings: Timings, shutdown: CeleryShutdown, *, json_output: bool) -> None:
     """Install the signal handlers and serve. The first signal during startup interrupts it with `_StoppedEarly`."""
     stop, is_started = StopFlag(), threading.Event()
 
@@ -151,13 +153,19 @@ def _run(settings: NodeSettings, timings: Timings, *, json_output: bool) -> None
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, on_signal)
     try:
-        _serve(settings, timings, stop, is_started, json_output=json_output)
+        _serve(settings, timings, shutdown, stop, is_started, json_output=json_output)
     except _StoppedEarly:
         logging.getLogger(__name__).info("node_stopped_while_it_started")
 
 
 def _serve(
-    settings: NodeSettings, timings: Timings, stop: StopFlag, is_started: threading.Event, *, json_output: bool
+    settings: NodeSettings,
+    timings: Timings,
+    shutdown: CeleryShutdown,
+    stop: StopFlag,
+    is_started: threading.Event,
+    *,
+    json_output: bool,
 ) -> None:
     """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
@@ -220,8 +228,10 @@ def _serve(
         logging.getLogger(__name__).debug("node_did_not_start", exc_info=True)
         raise error_exit(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
     finally:
-        with _shutdown_watchdog(within_s=settings.grace_s + SHUTDOWN_MARGIN_S):
-            running.stop(settings.grace_s, after_tasks=lambda: server.stop(1.0))  # running tasks may use the API
+        is_requested = stop.is_set and is_started.is_set() and not running.failed.is_set()
+        grace_s = shutdown.start() if is_requested else settings.grace_s
+        with _shutdown_watchdog(within_s=grace_s + SHUTDOWN_MARGIN_S):
+            running.stop(grace_s, after_tasks=lambda: server.stop(1.0))  # running tasks may use the API
             if web is not None:
                 web.stop()
             _force_exit_soon(0 if stop.is_set and not running.failed.is_set() else EXIT_FAILED)

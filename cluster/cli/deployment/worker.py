@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 import typer
 
+from quorate.cluster.cli.deployment.celery_shutdown import GRACE_MAX_S, CeleryShutdown
 from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
@@ -30,7 +31,6 @@ from quorate.executor.internal_api import LogForm
 if TYPE_CHECKING:
     from quorate.executor.rpc import Access
 
-GRACE_MAX_S = 86_400.0  # as for a node
 POLL_S = 0.2  # polling interval for the start and for a refusal by the node; signals are noticed immediately
 
 _log = logging.getLogger(__name__)
@@ -88,6 +88,7 @@ class WorkerSettings:
 @with_options_of(WorkerSettings)
 def worker(
     settings: WorkerSettings,
+    context: typer.Context,
     worker_memory_mb: Annotated[
         int | None,
         typer.Option(envvar="QUORATE_WORKER_MEMORY_MB", min=32, help=help_of(NodeSettings, "worker_memory_mb")),
@@ -109,15 +110,16 @@ def worker(
         raise error_exit("no handlers: name modules with --handlers, or give --celery-app", EXIT_REFUSED)
     if not (settings.node or settings.api):
         raise error_exit("no cluster given: use --api HOST:PORT, or set QUORATE_API", EXIT_REFUSED)
+    shutdown = CeleryShutdown(context, settings.celery_app, settings.grace_s)
     try:
-        _serve(settings, stop, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
+        _serve(settings, stop, shutdown, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
     except HandlerLoadError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     except (ExecutorError, SettingsError) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
 
 
-def _serve(settings: WorkerSettings, stop: StopFlag, **options: Any) -> None:
+def _serve(settings: WorkerSettings, stop: StopFlag, shutdown: CeleryShutdown, **options: Any) -> None:
     """Run a worker with a session, or a remote worker if its nodes are too old. `options` are the executor's."""
     # Other commands start faster without these imports.
     from quorate.cluster.server.probes import serving_probes
@@ -135,14 +137,14 @@ def _serve(settings: WorkerSettings, stop: StopFlag, **options: Any) -> None:
     current: _Program = Worker(name, nodes, access, new_executor, awaits_upgrade=not settings.node)
     with serving_probes(settings.probes, lambda: current.why_not_ready()):
         try:
-            _run(current, settings, stop)
+            _run(current, settings, stop, shutdown)
         except SessionsUnsupported as error:
             from quorate.executor.rpc import RemoteWorker
 
             _log.warning("%s; working without a session until this worker restarts", error)
             connection: dict[str, Any] = {"access": access, "insecure": settings.insecure, "spread": settings.spread}
             current = RemoteWorker(settings.node, (), name=name, **connection, **options)
-            _run(current, settings, stop, is_announced=True)
+            _run(current, settings, stop, shutdown, is_announced=True)
 
 
 def _workers_access(settings: WorkerSettings) -> Access:
@@ -170,7 +172,9 @@ def _api_access(settings: WorkerSettings) -> Access:
     return access or Access()
 
 
-def _run(program: _Program, settings: WorkerSettings, stop: StopFlag, *, is_announced: bool = False) -> None:
+def _run(
+    program: _Program, settings: WorkerSettings, stop: StopFlag, shutdown: CeleryShutdown, *, is_announced: bool = False
+) -> None:
     """Run the worker until `stop` is set. It starts in another thread, so that a signal also ends slow imports."""
     with ThreadPoolExecutor(1, thread_name_prefix="start") as thread:
         start = thread.submit(program.start)
@@ -184,4 +188,4 @@ def _run(program: _Program, settings: WorkerSettings, stop: StopFlag, *, is_anno
             while not stop.wait(POLL_S) and not program.wait(0.0):
                 pass
         finally:
-            program.stop(settings.grace_s)
+            program.stop(shutdown.start() if stop.is_set and start.done() else settings.grace_s)

@@ -12,6 +12,7 @@ from quorate.executor.internal_api import PRELOAD, VARIABLE, of_modules
 
 CELERY_LOADER = "quorate.cluster.celery_apps.loader"  # declares the application's tasks when it is imported
 CELERY_VARIABLE = "_QUORATE_CELERY"  # passes the `CeleryOptions` to it, as a JSON array
+SHUTDOWN_VARIABLE = "_QUORATE_SHUTDOWN"  # names an abstract Unix socket that closes when the shutdown starts
 
 
 class CeleryOptions(NamedTuple):

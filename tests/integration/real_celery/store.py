@@ -1,5 +1,6 @@
 """An application of the real Celery library. Its tasks and receivers append what they see to the file $STORE_NOTES."""
 
+import ctypes
 import dataclasses
 import json
 import logging
@@ -63,8 +64,24 @@ def on_worker_signal(signal, **_):
 
 for name in ("celeryd_init", "worker_init", "after_setup_logger", "celeryd_after_setup", "worker_shutdown"):
     getattr(signals, name).connect(on_worker_signal)
+signals.worker_shutting_down.connect(on_worker_signal)
 signals.worker_process_init.connect(on_worker_signal)
 signals.worker_process_shutdown.connect(on_worker_signal)
+
+
+if "STORE_ADD_ONS" in os.environ:
+    import sentry_sdk
+
+    class NotingTransport(sentry_sdk.Transport):
+        def capture_envelope(self, envelope):
+            if (event := envelope.get_event()) and "exception" in event:
+                note("sentry", event["tags"]["celery_task_id"], error=event["exception"]["values"][-1]["type"])
+
+    sentry_sdk.init("http://key@127.0.0.1/1", transport=NotingTransport)
+
+    @signals.after_setup_logger.connect
+    def log_to_file(logger, **_):
+        logger.addHandler(logging.FileHandler(Path(os.environ["STORE_NOTES"]).with_name("own.log")))
 
 
 class PrintedLines(logging.Handler):
@@ -218,6 +235,11 @@ def stubborn(self):
             threading.Event().wait()
         except BaseException:
             continue
+
+
+@task()
+def holds_the_gil():
+    ctypes.PyDLL(None).sigwait(bytes(128), bytes(8))  # waits for none of the signals, so it never returns
 
 
 @task(rate_limit="7/m")

@@ -69,7 +69,7 @@ def running(clusters: Clusters, app) -> Iterator[StoreCluster]:
         "STORE_NOTES": str(folder / "notes"),
         "STORE_BACKEND": f"redis://127.0.0.1:{redis_port}",
         "QUORATE_WORKERS_TOKEN": TOKEN,
-        "PYTHONPATH": str(ROOT),
+        "PYTHONPATH": os.pathsep.join(filter(None, [os.environ.get("PYTHONPATH"), str(ROOT)])),  # see `celery-oldest`
     }
     own = {
         "node1": {"QUORATE_CELERY_QUEUES": "celery", "QUORATE_WORKERS_LISTEN": f"127.0.0.1:{workers_port}"},

@@ -100,6 +100,35 @@ def test_the_log_lines_of_a_task_have_its_celery_id(cluster, store, capfd):
     assert [line.partition(result.id)[2] for line in lines] == [" adding", " adding 20 and 22"]
 
 
+def test_sentry_receives_exceptions_and_a_log_file_receives_info_lines(cluster, store, capfd):
+    failed, logged = store.needs_file.apply_async(["none"], queue="added"), store.add.apply_async([3, 4], queue="added")
+    with cluster.remote_worker("added", STORE_NODE="added", STORE_ADD_ONS="1"):
+        assert outcome(logged) == 7
+        assert cluster.noted("sentry", failed.id)[0]["error"] == "FileNotFoundError"
+    assert "adding 3 and 4" in (cluster.folder / "own.log").read_text()
+    assert capfd.readouterr().err.count(f"alias={logged.id} adding 3 and 4") == 1
+
+
+@pytest.mark.parametrize(("variables", "grace_s"), [({}, 86_400), ({"QUORATE_GRACE_S": "600"}, 600)])
+def test_a_shutdown_is_signaled_first_and_waits_for_running_tasks(cluster, store, capfd, variables, grace_s):
+    name = f"leaving-{grace_s}"
+    result = store.held.apply_async([name], queue=name)
+
+    def has_sent(signal_name):
+        return name in [one["node"] for one in cluster.notes(signal_name)]
+
+    with cluster.remote_worker(name, STORE_NODE=name, **variables) as worker:
+        try:
+            cluster.noted("started", result.id)
+            worker.terminate()
+            until(lambda: has_sent("worker_shutting_down"), "the signal is sent while the task runs")
+            assert not has_sent("worker_shutdown")
+        finally:
+            cluster.release(name)
+        assert (outcome(result), worker.wait(WITHIN_S), has_sent("worker_shutdown")) == (name, 0, True)
+    assert f"stop_waits grace_s={grace_s} " in capfd.readouterr().err
+
+
 def test_workflows_run_across_queues(cluster, store):
     header = group(store.add.s(1, 1), store.add.s(2, 2).set(queue="gpu"))
     assert outcome((chord(header, store.total.s()) | store.add.s(10)).delay()) == 16
@@ -140,8 +169,10 @@ def test_time_limits_of_a_task_and_of_a_call_reach_its_request_class(cluster, st
     until(lambda: not psutil.pid_exists(program) or psutil.Process(program).status() == "zombie", "the program ends")
 
 
-def test_a_task_that_ignores_its_hard_time_limit_loses_its_process(cluster, store):
-    assert isinstance(outcome(store.stubborn.apply_async(time_limit=0.2)), WorkerLostError)
+def test_a_task_that_ignores_its_hard_time_limit_loses_its_process_and_has_exceeded_that_limit(cluster, store):
+    for result in [task.apply_async(time_limit=0.2) for task in (store.stubborn, store.holds_the_gil)]:
+        assert (type(outcome(result)), outcome(result).args) == (TimeLimitExceeded, (0.2,))
+        assert state_of(cluster, result) is TaskState.DEAD
 
 
 def test_retries_keep_the_id_and_the_options_and_with_acks_late_the_key(cluster, store):

@@ -1,0 +1,54 @@
+"""Names `celery worker` at the start of `--celery-app` if the application needs something that only it has."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from typing import Any
+
+from celery import signals
+from celery.app.defaults import DEFAULT_TASK_LOG_FMT
+from celery.utils.imports import symbol_by_name
+from celery.worker import strategy
+
+from quorate.cluster.values.errors import SettingsError
+
+_log = logging.getLogger(__name__)
+
+
+def check_differences(worker: Any) -> None:
+    """Log a warning for each ignored feature. Raise `SettingsError` if a task cannot run at all."""
+    app = worker.app
+    for name, task in app.tasks.items():
+        if symbol_by_name(task.Strategy) is not strategy.default and _may_be_consumed(app, task):
+            raise SettingsError(
+                f"task {name} has its own Strategy, which --celery-app cannot run: use `celery worker` for it, and "
+                "route it to a queue that is not in --celery-queues"
+            )
+    for feature in _ignored_features(worker):
+        _log.warning("--celery-app ignores %s: use `celery worker` if you need that", feature)
+
+
+def _may_be_consumed(app: Any, task: Any) -> bool:
+    """Return whether a call without options would reach one of the selected queues."""
+    selected = set(app.amqp.queues.consume_from)  # first, because routing may add a queue
+    try:
+        return app.amqp.router.route(dict(task._get_exec_options()), task.name)["queue"].name in selected
+    except Exception:  # the application's router may need the arguments of a call
+        return True
+
+
+def _ignored_features(worker: Any) -> Iterator[str]:
+    conf = worker.app.conf
+    if steps := sorted(str(step) for kind in ("worker", "consumer") for step in worker.app.steps[kind]):
+        yield f"the boot steps {', '.join(steps)}"
+    if worker.max_memory_per_child:
+        yield "worker_max_memory_per_child"
+    if conf.worker_pool not in ("prefork", "processes"):
+        yield f"worker_pool={conf.worker_pool!r}"
+    if conf.worker_send_task_events:
+        yield "worker_send_task_events"
+    if conf.worker_task_log_format != DEFAULT_TASK_LOG_FMT:
+        yield "worker_task_log_format"
+    if signals.heartbeat_sent.receivers:
+        yield "the receivers of heartbeat_sent"

@@ -1,0 +1,75 @@
+"""What `--celery-app` reports about an application at its start."""
+
+from __future__ import annotations
+
+import pytest
+from celery import Celery, Task, bootsteps, signals
+from celery.worker import WorkController
+
+from quorate import SettingsError
+from quorate.cluster.celery_apps.differences import check_differences
+
+
+class Batches(Task):
+    def Strategy(self, app, consumer):
+        raise NotImplementedError
+
+
+def count(requests):
+    pass
+
+
+class Probe(bootsteps.Step):
+    pass
+
+
+class Unstarted(WorkController):
+    """Has the settings of a worker, without the effects that building one has on this process."""
+
+    def __init__(self, app):
+        self.app = app
+        self.setup_defaults()
+
+
+@pytest.fixture
+def app():
+    with Celery(set_as_current=False, fixups=[]) as created:
+        yield created
+
+
+def test_a_plain_application_gets_no_warning(app, caplog):
+    check_differences(Unstarted(app))
+    assert caplog.messages == []
+
+
+def test_each_ignored_feature_names_celerys_worker(app, caplog):
+    settings = {
+        "worker_max_memory_per_child": 200_000,
+        "worker_pool": "gevent",
+        "worker_send_task_events": True,
+        "worker_task_log_format": "%(message)s",
+    }
+    app.conf.update(settings)
+    app.steps["worker"].add(Probe)
+
+    def beat(**_):
+        pass
+
+    signals.heartbeat_sent.connect(beat)
+    try:
+        check_differences(Unstarted(app))
+    finally:
+        signals.heartbeat_sent.disconnect(beat)
+    for feature, message in zip(["Probe", *settings, "heartbeat_sent"], caplog.messages, strict=True):
+        assert feature in message
+        assert "`celery worker`" in message
+
+
+def test_a_task_with_its_own_strategy_is_refused_unless_it_is_routed_elsewhere(app):
+    app.task(name="count", base=Batches, shared=False)(count)
+    app.conf.task_routes = {"count": {"queue": "batched"}}
+    app.amqp.queues.select(["celery"])
+    check_differences(Unstarted(app))
+    app.amqp.queues.select(["celery", "batched"])
+    with pytest.raises(SettingsError, match=r"task count has its own Strategy.*`celery worker`"):
+        check_differences(Unstarted(app))
