@@ -29,6 +29,7 @@ from quorate.cluster.node.lifecycle.events import (
     PermitsGranted,
     Revoked,
     RunAdopted,
+    RunsAcknowledged,
     Stopping,
     WorkerHeard,
 )
@@ -96,7 +97,7 @@ class TasksInFlight:
             history_buffer,
             wake=wake,
             lane_of=self.state.lane,
-            older_than=context.others.older_than,
+            gathers_aliases=lambda: not context.aliases.changes.is_unused,
         )
         self.settled = self._driver.settled
         self.gathering = Gathering(self.life.record)
@@ -149,6 +150,9 @@ class TasksInFlight:
 
     def adopt(self, run: RunAdopted, now: float) -> None:
         self._driver.handle(run, now)
+
+    def acknowledged(self, keys: Sequence[int], now: float) -> None:
+        self._driver.handle(RunsAcknowledged(keys=keys), now)
 
     def worker_heard(self, at_s: float, now: float) -> None:
         self._driver.handle(WorkerHeard(at_s=at_s), now)

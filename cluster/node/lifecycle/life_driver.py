@@ -13,7 +13,7 @@ from __future__ import annotations
 import math
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import repeat
 from operator import attrgetter
 from typing import assert_never
@@ -37,6 +37,7 @@ from quorate.cluster.node.lifecycle.events import (
 )
 from quorate.cluster.node.lifecycle.failed_runs import ENDINGS, dead_record, describe_end, retry_record
 from quorate.cluster.node.lifecycle.instructions import (
+    Acknowledge,
     AwaitPermits,
     Check,
     Claim,
@@ -97,7 +98,7 @@ class LifeDriver:
         history_buffer: Records runs in the run history.
         wake: Wakes the flow thread when the ledger has answered.
         lane_of: Returns the lane in which a queue's tasks would run now.
-        older_than: See `OtherNodes.older_than`.
+        gathers_aliases: Returns whether the voters have started to gather aliases.
     """
 
     def __init__(
@@ -111,11 +112,11 @@ class LifeDriver:
         *,
         wake: Callable[[], None],
         lane_of: Callable[[QueueId], str] = attrgetter("lane"),
-        older_than: Callable[[str], Collection[str]],
+        gathers_aliases: Callable[[], bool],
     ) -> None:
         self._hook_keys = HookKeys(ledger, wake)
         self._lane_of = lane_of
-        self._older_than = older_than
+        self._gathers_aliases = gathers_aliases
         self._prefix = retrying.prefix
         self._ledger = ledger
         self._executor = executor
@@ -302,7 +303,7 @@ class LifeDriver:
                 self._release_slots(event.keys)
                 kinds = Counter([answer.kind for answer in event.answers])
                 counters["claimed"] += sum(kinds[kind] for kind in TAKEN)
-                counters["recovered"] += kinds[ClaimKind.RECOVER]
+                counters["recovered"] += kinds[ClaimKind.RECOVER] + kinds[ClaimKind.ACKNOWLEDGED]
             case MarkAnswered():
                 overtaken = event.answers.count(ExecuteAnswer.OVERTAKEN)
                 counters["overtaken"] += overtaken
@@ -338,7 +339,7 @@ class LifeDriver:
             case MarkClaimed(pairs=pairs):
                 self.marking += pairs
                 self._ledger_calls.add(instruction)
-            case Release() | Fail() | MarkUnclaimed() | Clear():
+            case Release() | Fail() | MarkUnclaimed() | Clear() | Acknowledge():
                 self._ledger_calls.add(instruction)
             case Run(tasks=tasks, session=0):
                 self.unclaimed_runs += tasks
@@ -401,7 +402,7 @@ class LifeDriver:
 
     def _offer_alias(self, key: int, envelope: Envelope, now_ms: int) -> None:
         """Offer the alias of a dead Celery task, in case the node that had gathered it has died."""
-        if "@" in envelope.handler and (alias := alias_of(envelope.options)) and not self._older_than("0.7"):
+        if "@" in envelope.handler and (alias := alias_of(envelope.options)) and self._gathers_aliases():
             row = AliasRow(alias, key, max(1, min(envelope.submitted_ms, now_ms)))
             self._ledger.command_future(*change_commands(Change.OFFER, [row]))
 

@@ -112,7 +112,7 @@ class AliasKeeper:
 
     def release(self, rows: Sequence[AliasRow], deadline: float) -> None:
         """Stop keeping aliases for these dead tasks, which were discarded. After a failure, they expire as usual."""
-        if rows and not self._older_than("0.7"):
+        if rows and not (self._table.changes.is_unused and self._older_than("0.7")):
             self._propose(change_commands(Change.RELEASE, rows), max(0.1, deadline - time.monotonic()))
 
     def key_of(self, alias: str, timeout_s: float) -> int:
