@@ -11,6 +11,9 @@ PYTEST := $(BIN)/python -m pytest
 NONE_IS_FINE = || test $$? = 5
 NO_NETWORK := { echo "Packages could not be installed: check the network or the package index settings, then run make again."; exit 1; }
 
+OLD_CELERY := build/celery-oldest
+CELERY_TESTS := $(wildcard tests/integration/real_celery tests/integration/celery_worker)
+
 SEEDS ?= 100
 WORLD ?= simulation
 JOBS ?= $(shell nproc)
@@ -25,7 +28,7 @@ REPORT_COSTS = --durations=30 $(if $(COSTS),--record-costs)
 # With this variable set, every process that the tests start would recompile all of its modules.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: docs reference manifest pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations background-simulations integration explore venv venv-newest unit-newest format bench lock clean
+.PHONY: docs reference manifest pictures proto coverage simulate chaos matrix contract java demo test prepare test-long check lint unit simulations background-simulations integration explore venv venv-newest unit-newest celery-oldest format bench lock clean
 
 # Installs the locked packages that the command $(1) prints, and Quorate. Python compiles only the modules that get used.
 define install
@@ -102,6 +105,17 @@ explore: $(VENV)/.installed
 unit-newest:
 	@HYPOTHESIS_PROFILE=dev $(MAKE) --no-print-directory unit PYTHON=$(NEWEST) VENV=build/$(NEWEST) TESTS='$(if $(filter tests,$(TESTS)),tests/unit,$(TESTS))'
 
+$(OLD_CELERY)/.installed: .ci/celery-oldest.lock $(VENV)/.installed
+	@rm -rf $(OLD_CELERY)
+	@$(PIP) install --no-deps --require-hashes --target $(OLD_CELERY) -r $< || $(NO_NETWORK)
+	@touch $@
+
+# Run the tests of the real Celery with the oldest version that pyproject.toml allows. It hides the one in $(VENV).
+celery-oldest: export PYTHONPATH := $(CURDIR)/$(OLD_CELERY)
+celery-oldest: $(OLD_CELERY)/.installed
+	@$(BIN)/python -c 'import celery; print("== Celery", celery.__version__); assert celery.VERSION[:2] == (5, 4)'
+	@$(PYTEST) -n 3 --dist loadfile -m "not slow" $(if $(filter tests,$(TESTS)),$(CELERY_TESTS),$(TESTS))
+
 # Report the branches that no unit test covers. I/O code is covered by the integration tests instead.
 coverage: $(VENV)/.installed
 	@$(BIN)/python -m pytest -n 2 --kind unit --kind property --cov --cov-report=term:skip-covered $(TESTS)
@@ -171,6 +185,7 @@ format: $(VENV)/.installed
 lock: $(VENV)/.installed
 	@$(PIP) install uv || $(NO_NETWORK)
 	@$(BIN)/uv pip compile -q --universal --no-strip-extras --generate-hashes --no-header --extra broker --extra dev --extra docs --python-version 3.11 pyproject.toml -o requirements.lock
+	@printf '%s\n' celery==5.4.0 kombu==5.4.2 billiard==4.2.1 | $(BIN)/uv pip compile -q --no-deps --generate-hashes --no-header --no-annotate - -o .ci/celery-oldest.lock
 
 clean:
 	@rm -rf $(VENV) .mypy_cache .ruff_cache .pytest_cache .hypothesis .coverage build dist
