@@ -420,7 +420,7 @@ class WorkersRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class WorkerView(_message.Message):
-    __slots__ = ("name", "session", "state", "ready", "why_not_ready", "node", "version", "source", "handler_count", "slots", "running", "done", "failed", "since_ms", "adjustments")
+    __slots__ = ("name", "session", "state", "ready", "why_not_ready", "node", "version", "source", "handler_count", "slots", "running", "done", "failed", "since_ms", "adjustments", "queues")
     class AdjustmentsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -443,6 +443,7 @@ class WorkerView(_message.Message):
     FAILED_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     ADJUSTMENTS_FIELD_NUMBER: _ClassVar[int]
+    QUEUES_FIELD_NUMBER: _ClassVar[int]
     name: str
     session: int
     state: str
@@ -458,7 +459,8 @@ class WorkerView(_message.Message):
     failed: int
     since_ms: int
     adjustments: _containers.ScalarMap[str, str]
-    def __init__(self, name: _Optional[str] = ..., session: _Optional[int] = ..., state: _Optional[str] = ..., ready: _Optional[bool] = ..., why_not_ready: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., source: _Optional[str] = ..., handler_count: _Optional[int] = ..., slots: _Optional[int] = ..., running: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., since_ms: _Optional[int] = ..., adjustments: _Optional[_Mapping[str, str]] = ...) -> None: ...
+    queues: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., session: _Optional[int] = ..., state: _Optional[str] = ..., ready: _Optional[bool] = ..., why_not_ready: _Optional[str] = ..., node: _Optional[str] = ..., version: _Optional[str] = ..., source: _Optional[str] = ..., handler_count: _Optional[int] = ..., slots: _Optional[int] = ..., running: _Optional[int] = ..., done: _Optional[int] = ..., failed: _Optional[int] = ..., since_ms: _Optional[int] = ..., adjustments: _Optional[_Mapping[str, str]] = ..., queues: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class WorkersResponse(_message.Message):
     __slots__ = ("workers",)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Self, TypeVar
 
 from quorate.cluster.node.members.node_news import NodeNews
+from quorate.cluster.values.workers.handler_patterns import ByHandler
 from quorate.executor import Handler, Limit
 
 Value = TypeVar("Value")
@@ -62,7 +63,7 @@ class HandlerDirectory:
             versions.setdefault(handler.name, set()).add(handler.parameters)
             modules.setdefault(handler.name, set()).add(handler.module)
             limits.setdefault(handler.name, set()).add(handler.limits)
-        return cls(versions, modules, limits=limits, on_workers=on_workers)
+        return cls(ByHandler(versions), modules, limits=ByHandler(limits), on_workers=on_workers)
 
     def with_workers(self, workers: HandlerDirectory) -> HandlerDirectory:
         """Return this directory of nodes together with a result of `of_workers`."""
@@ -97,9 +98,9 @@ class HandlerDirectory:
 def _united(
     few: Mapping[str, Collection[Value]], many: Mapping[str, Collection[Value]]
 ) -> Mapping[str, Collection[Value]]:
-    return (
-        {**many, **{name: {*each, *many.get(name, ())} for name, each in few.items()}} if few and many else few or many
-    )
+    if not (few and many):
+        return few or many
+    return ByHandler({**many, **{name: {*each, *many.get(name, ())} for name, each in few.items()}})
 
 
 EMPTY_DIRECTORY = HandlerDirectory()

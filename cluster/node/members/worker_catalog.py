@@ -10,9 +10,11 @@ import logging
 import sys
 import threading
 from collections.abc import Collection, Mapping
+from itertools import chain
 
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.workers_table import WorkersTable
+from quorate.cluster.values.workers.handler_patterns import ByHandler, HandlerNames
 from quorate.cluster.values.workers.manifest import Manifest, decode_manifest, names_in
 from quorate.executor import Handler, HandlerError
 
@@ -69,6 +71,6 @@ class WorkerCatalog:
             }
             self._source_names = {digest: name for digest, name in self._source_names.copy().items() if digest in live}
             self.live = live
-            self.declared = {name: each for manifest in live.values() for name, each in manifest.handlers.items()}
             handlers = [each for manifest in live.values() for each in manifest.handlers.values()]
-            self.directory = HandlerDirectory.of_workers(handlers, set().union(*self._names.values()))
+            self.declared = ByHandler({each.name: each for each in handlers})
+            self.directory = HandlerDirectory.of_workers(handlers, HandlerNames(chain(*self._names.values())))

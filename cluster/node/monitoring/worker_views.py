@@ -68,7 +68,7 @@ class WorkerViews:
         return sorted(views, key=lambda one: (one.name, one.version))
 
     def _view(self, host: str, worker: WorkerNews) -> WorkerView:
-        source, handler_count = self._source(bytes.fromhex(worker.manifest))
+        source, handler_count, queues = self._source(bytes.fromhex(worker.manifest))
         return WorkerView(
             name=worker.name,
             session=worker.session,
@@ -85,10 +85,11 @@ class WorkerViews:
             failed=worker.failed,
             since_ms=worker.since_ms,
             adjustments=dict(worker.adjustments),
+            queues=queues,
         )
 
     def _disconnected(self, name: str, session: int, digest: bytes) -> WorkerView:
-        source, handler_count = self._source(digest)
+        source, handler_count, queues = self._source(digest)
         return WorkerView(
             name=name,
             session=session,
@@ -97,9 +98,11 @@ class WorkerViews:
             why_not_ready=DISCONNECTED,
             source=source,
             handler_count=handler_count,
+            queues=queues,
         )
 
-    def _source(self, digest: bytes) -> tuple[str, int]:
-        """Return the source name and the number of handlers of a manifest. The catalog can lag by a second."""
-        manifest = self._catalog.live.get(digest)
-        return ("", 0) if manifest is None else (self._catalog.source_name(manifest), len(manifest.handlers))
+    def _source(self, digest: bytes) -> tuple[str, int, tuple[str, ...]]:
+        """Return a manifest's source name, number of handlers and queues. The catalog can lag by a second."""
+        if (manifest := self._catalog.live.get(digest)) is None:
+            return "", 0, ()
+        return self._catalog.source_name(manifest), len(manifest.handlers), manifest.queues

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from itertools import chain
 
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.flow.node_state import NodeContext
@@ -18,6 +19,7 @@ from quorate.cluster.node.members.worker_catalog import WorkerCatalog
 from quorate.cluster.node.queues.queue_counts import QueueCounter, WorkerHandlers
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.views import QueuesView
+from quorate.cluster.values.workers.handler_patterns import ANY_TASK, HandlerNames
 
 
 class BacklogTracker:
@@ -74,5 +76,6 @@ class BacklogTracker:
         backlog, statuses = self._latest
         digests = {worker.manifest for status in statuses for worker in status.workers}
         connected = [each.handlers for digest, each in self._catalog.live.items() if digest.hex() in digests]
-        workers = WorkerHandlers(self._catalog.directory.on_workers, set().union(*connected), self._labels.mean_s)
+        declared = [name for name in self._catalog.directory.on_workers if not name.startswith(ANY_TASK)]
+        workers = WorkerHandlers(declared, HandlerNames(chain(*connected)), self._labels.mean_s)
         return QueueCounter(backlog, statuses, wall_clock_ms(), workers).view()

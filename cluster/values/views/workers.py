@@ -1,4 +1,4 @@
-"""The results of operator calls about workers, the `quorate worker` programs that have sessions of their own."""
+"""The results of operator calls about workers, the programs that run tasks under sessions of their own."""
 
 from __future__ import annotations
 
@@ -44,6 +44,7 @@ class WorkerView:
         failed: Its runs that have failed since `since_ms`.
         since_ms: When it connected to its host, in milliseconds since the Unix epoch.
         adjustments: For up to ten handlers, why it has lowered their concurrency or keeps replacing their processes.
+        queues: The queues that a `celery worker` consumes. It is empty for other workers.
     """
 
     name: str
@@ -61,3 +62,4 @@ class WorkerView:
     failed: int = 0
     since_ms: int = 0
     adjustments: dict[str, str] = field(default_factory=dict)
+    queues: tuple[str, ...] = ()

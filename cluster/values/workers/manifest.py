@@ -12,6 +12,7 @@ from typing import Any, NamedTuple
 
 import msgpack
 
+from quorate.cluster.values.workers.handler_patterns import ByHandler, queues_in
 from quorate.executor import Handler, HandlerError
 
 STORED_BYTES_MAX = 4 << 20
@@ -27,6 +28,11 @@ class Manifest(NamedTuple):
     handlers: Mapping[str, Handler]
 
     @property
+    def queues(self) -> tuple[str, ...]:
+        """The Celery queues for which it has a pattern."""
+        return tuple(queues_in(self.handlers)) if isinstance(self.handlers, ByHandler) else ()
+
+    @property
     def names_digest(self) -> bytes:
         """A value that is equal for manifests whose handlers have the same names."""
         return _digest("\n".join(sorted(self.handlers)).encode())
@@ -34,7 +40,7 @@ class Manifest(NamedTuple):
 
 def encode_manifest(handlers: Iterable[Handler]) -> Manifest:
     """Raise `HandlerError` if the declarations are too large."""
-    by_name = {handler.name: handler for handler in handlers}
+    by_name = _by_name(handlers)
     packed = msgpack.packb([by_name[name].to_fields() for name in sorted(by_name)])
     data = zlib.compress(packed)
     if len(packed) > UNPACKED_BYTES_MAX or len(data) > STORED_BYTES_MAX:
@@ -47,7 +53,12 @@ def encode_manifest(handlers: Iterable[Handler]) -> Manifest:
 
 def decode_manifest(data: bytes) -> Manifest:
     """Raise `HandlerError` if the manifest or one of its declarations is invalid."""
-    return Manifest(_digest(data), data, {each.name: each for each in map(Handler.from_fields, _rows(data))})
+    return Manifest(_digest(data), data, _by_name(map(Handler.from_fields, _rows(data))))
+
+
+def _by_name(handlers: Iterable[Handler]) -> Mapping[str, Handler]:
+    by_name = {handler.name: handler for handler in handlers}
+    return ByHandler(by_name) if queues_in(by_name) else by_name  # a plain dictionary has faster lookups
 
 
 def names_in(data: bytes) -> list[str]:
