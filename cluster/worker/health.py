@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from quorate.cluster.values.workers.protocol import TEXT_CHARACTERS_MAX, HandlerStatus, LaneStatus, WorkerStatus
-from quorate.executor import Executor, HandlerRuns, HandlerStatistics, Lane, SourceState, SourceStatistics
+from quorate.cluster.worker.interface import WorkerExecutor
+from quorate.executor import HandlerRuns, HandlerStatistics, Lane, SourceState, SourceStatistics
 from quorate.executor.internal_api import Histogram
 
 STARTING = "it is starting"
@@ -55,7 +56,7 @@ def source_problem(sources: Iterable[SourceStatistics]) -> str:
 class Statuses:
     """Builds each status from the differences to the one before."""
 
-    def __init__(self, executor: Executor) -> None:
+    def __init__(self, executor: WorkerExecutor) -> None:
         self._executor = executor
         self._runs: dict[str, HandlerRuns] = {}
         self._started: dict[Lane, int] = {}

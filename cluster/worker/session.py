@@ -20,8 +20,9 @@ from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.protocol import FromWorker, Reply, Report, ToWorker, WorkerStatus
 from quorate.cluster.worker.health import HandedBack
 from quorate.cluster.worker.held_runs import HeldRuns, returned
+from quorate.cluster.worker.interface import WorkerExecutor
 from quorate.cluster.worker.rooms import Rooms
-from quorate.executor import Executor, ExecutorFull, ExecutorStopped, Outcome, Progress, Status, Task
+from quorate.executor import ExecutorFull, ExecutorStopped, Outcome, Progress, Status, Task
 
 BEATS_MAX = 50  # an older one would give a lease that has ended
 LOOK_S = 0.1  # under a backlog, the room is examined this often, because the executor does not report every change
@@ -41,7 +42,7 @@ class WorkerSession:
         is_attached: Whether the host of the current connection has accepted the worker.
     """
 
-    def __init__(self, new_executor: Callable[..., Executor]) -> None:
+    def __init__(self, new_executor: Callable[..., WorkerExecutor]) -> None:
         self.changed = threading.Condition()
         self.number = 0
         self.lease_s = 0.0

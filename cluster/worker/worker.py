@@ -24,8 +24,9 @@ from quorate.cluster.values.workers.manifest import Manifest, encode_manifest
 from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, FromWorker, encode_frames
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.cluster.worker.health import STARTING, Statuses, source_problem
+from quorate.cluster.worker.interface import WorkerExecutor
 from quorate.cluster.worker.session import WorkerSession
-from quorate.executor import Executor, ExecutorError
+from quorate.executor import ExecutorError
 from quorate.executor.internal_api import Access, NodeList
 
 START_S = 300.0  # for importing the handlers, as on a node
@@ -73,7 +74,13 @@ class Worker:
     """
 
     def __init__(
-        self, name: str, nodes: NodeList, access: Access, new_executor: Callable[..., Executor], *, awaits_upgrade: bool
+        self,
+        name: str,
+        nodes: NodeList,
+        access: Access,
+        new_executor: Callable[..., WorkerExecutor],
+        *,
+        awaits_upgrade: bool,
     ) -> None:
         self.failure: BaseException | None = None
         self._name = name
@@ -120,6 +127,10 @@ class Worker:
         if self.failure is not None:
             raise self.failure
         return False
+
+    def acknowledged(self, keys: list[int]) -> None:
+        """Record that these running attempts must never be repeated."""
+        self._session.acknowledged(keys)
 
     def why_not_ready(self) -> str:
         """Return why the worker is unable to run some or all of its tasks, or ""."""

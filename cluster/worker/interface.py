@@ -1,0 +1,69 @@
+"""What a worker needs of the part that runs its tasks: an `Executor`, or the stand-in for Celery's pool."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from typing import Protocol
+
+from quorate.executor import (
+    Capacity,
+    ExecutorStatistics,
+    Handler,
+    HandlerRuns,
+    Label,
+    Lane,
+    Limits,
+    SourceStatistics,
+    Task,
+    TaskPlace,
+)
+from quorate.executor.internal_api import RunningTask
+
+
+class WorkerExecutor(Protocol):
+    """`Executor` documents these methods."""
+
+    @property
+    def handlers(self) -> Mapping[str, Handler]: ...
+
+    @property
+    def waiting_tasks(self) -> tuple[int, ...]: ...
+
+    @property
+    def failure(self) -> str | None: ...
+
+    def start(self, timeout_s: float) -> None: ...
+
+    def stop(self, grace_s: float) -> None: ...
+
+    def tell(self, labels: Sequence[Label]) -> None: ...
+
+    def labels(self) -> Sequence[Label]: ...
+
+    def sources(self) -> Sequence[SourceStatistics]: ...
+
+    def statistics(self) -> ExecutorStatistics: ...
+
+    def runs(self) -> Mapping[str, HandlerRuns]: ...
+
+    def capacity(self) -> Capacity: ...
+
+    def offer(self, tasks: Sequence[Task]) -> None: ...
+
+    def check(self, tasks: Sequence[Task]) -> None: ...
+
+    def expect(self, waiting: Mapping[tuple[str, str], int]) -> None: ...
+
+    def hold(self, lease: int, until_s: float) -> None: ...
+
+    def tune(self, limits: Limits) -> None: ...
+
+    def return_queued(self, *, handlers: Collection[str] = (), lanes: Collection[Lane] = ()) -> None: ...
+
+    def return_or_interrupt(self, seqs: Collection[int], *, kill_after_s: float | None) -> None: ...
+
+    def longest(self, count: int) -> list[RunningTask]: ...
+
+    def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace: ...
+
+    def use(self, handlers: Collection[str]) -> Mapping[str, tuple[int, int]]: ...
