@@ -83,6 +83,7 @@ if TYPE_CHECKING:
     from quorate.executor.running.worker_process.calls import TaskWithdrawn as TaskWithdrawn
     from quorate.executor.running.worker_process.lazy_results import running_to_end as running_to_end
     from quorate.executor.running.worker_process.lazy_results import unfinished_work as unfinished_work
+    from quorate.executor.scheduling.capacity.snapshot import SLOT as SLOT
     from quorate.executor.scheduling.capacity.snapshot import PoolState as PoolState
     from quorate.executor.scheduling.capacity.snapshot import Profile as Profile
     from quorate.executor.scheduling.capacity.snapshot import Snapshot as Snapshot
@@ -161,7 +162,7 @@ _NAMES = {  # module -> the names that it provides
     ),
     "rpc.node_choice": ("NodeList",),
     "running.remote_workers.remote_workers": ("source_name_of",),
-    "scheduling.capacity.snapshot": ("PoolState", "Profile", "Snapshot"),
+    "scheduling.capacity.snapshot": ("SLOT", "PoolState", "Profile", "Snapshot"),
     "running.remote_workers.access": ("Access",),
     "running.remote_workers.grpc_options": ("CLIENT_OPTIONS", "MESSAGE_BYTES_MAX", "SERVER_OPTIONS"),
     "running.remote_workers.renewed_credentials": ("RenewedCredentials",),

@@ -6,11 +6,14 @@ restart, and also stops a message that is published later, such as the next step
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
+from celery import states
 from kombu.matcher import match
 
 from quorate.cluster.celery_apps.broker import Broker
@@ -19,6 +22,7 @@ from quorate.cluster.celery_apps.messages import ENDED, REVOCATION, handler_of, 
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.client.submitting.submit_errors import accepted
+from quorate.cluster.values.broadcasts import Broadcast
 from quorate.cluster.values.celery_revocations import id_revocation, revocations_of, stamp_revocations
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask, TaskState
@@ -33,24 +37,40 @@ ALTERNATIVES = {
     "pool_restart": "use `quorate handlers reload`",
     "shutdown": "use `quorate drain`, or send the node SIGTERM",
     **dict.fromkeys(("pool_grow", "pool_shrink", "autoscale"), "use `quorate limit set` to cap concurrency"),
-    **dict.fromkeys(("enable_events", "disable_events", "heartbeat"), "use `quorate top` or the web UI"),
     "revoked": "use `quorate status ID`",
 }
-ANY_ALTERNATIVE = "use `quorate nodes` to inspect workers, and `quorate handlers reload` to refresh their state"
+ANY_ALTERNATIVE = "run the application with `celery worker`"
+EVENT_COMMANDS = frozenset({"enable_events", "disable_events", "heartbeat"})  # monitors send them regularly
+QUEUED = (TaskState.WAITING, TaskState.DELAYED, TaskState.RETRYING)
+
+_log = logging.getLogger(__name__)
 
 
-def answer(broker: Broker, command: Mapping[str, Any]) -> list[dict[str, Any]]:
-    """Carry out a broadcast, and return the reply of each worker that it is addressed to. Raises `Refused`."""
+def carry_out(
+    broker: Broker, app: Any, command: Mapping[str, Any], broadcast: Broadcast
+) -> tuple[list[dict[str, Any]], bool]:
+    """Apply a command to the cluster, and broadcast it to Celery's own workers. Raises `Refused` or `Unavailable`.
+
+    Returns:
+        The reply of each addressed node with `--celery-app`, and whether any of Celery's workers is listening.
+    """
     name, arguments = command["method"], command.get("arguments") or {}
-    if name not in (*CHANGES, *INSPECTIONS):
-        alternative = ALTERNATIVES.get(name, ANY_ALTERNATIVE)
-        raise Refused(f"the control command {name!r} is not supported by a quorate:// broker: {alternative}")
-    done = CHANGES[name](broker, **arguments) if name in CHANGES else None
-    if not command.get("reply_to"):
-        return []
+    done = CHANGES[name](broker, app, **arguments) if name in CHANGES else None
     inspection = Inspection(broker, arguments)
+    try:
+        is_heard = broadcast.channel in broker.broadcasts.publish([broadcast])
+    except Refused:
+        if name not in INSPECTIONS or not inspection.workers:  # for which the role `read` is enough
+            raise
+        is_heard = False
+    is_answered = name in CHANGES or name in INSPECTIONS
+    if not (is_answered or is_heard or name in EVENT_COMMANDS) and inspection.workers:
+        alternative = ALTERNATIVES.get(name, ANY_ALTERNATIVE)
+        raise Refused(f"the control command {name!r} is not supported by --celery-app: {alternative}")
+    if not (is_answered and command.get("reply_to")):
+        return [], is_heard
     workers = [worker for worker in inspection.workers if _is_addressed(worker, command)]
-    return [{worker: {"ok": done} if done else INSPECTIONS[name](inspection, worker)} for worker in workers]
+    return [{worker: {"ok": done} if done else INSPECTIONS[name](inspection, worker)} for worker in workers], is_heard
 
 
 def _is_addressed(worker: str, command: Mapping[str, Any]) -> bool:
@@ -61,25 +81,42 @@ def _is_addressed(worker: str, command: Mapping[str, Any]) -> bool:
     )
 
 
-def revoke(broker: Broker, task_id: Any, terminate: bool = False, **_: Any) -> str:
+def revoke(broker: Broker, app: Any, task_id: Any, terminate: bool = False, **_: Any) -> str:
     """Revoke one Celery ID or a list of them."""
     client, ids = broker.client, list(task_id) if isinstance(task_id, list | tuple | set) else [task_id]
     keys = {id_revocation(each): client.find_alias(str(each)) for each in ids}
     _record(client, keys, terminate)
     statuses = client.statuses(list(filter(None, keys.values())))
+    queued = {one.key for one in statuses if one.state in QUEUED}
+    _show_revoked(app, [each for each in ids if keys[id_revocation(each)] in queued])
     if delayed := [one.key for one in statuses if one.state in (TaskState.DELAYED, TaskState.RETRYING)]:
         with suppress(Refused):  # without the role `operate`, the workers discard them when they are due
             client.run_now(delayed)
     return f"tasks {ids} flagged as revoked"
 
 
-def revoke_stamped(broker: Broker, headers: Mapping[str, Any], terminate: bool = False, **_: Any) -> str:
-    """Revoke the messages that have any of these stamps."""
-    _record(broker.client, dict.fromkeys(stamp_revocations(headers), 0), terminate)
+def _show_revoked(app: Any, ids: Sequence[Any]) -> None:
+    """Store the state of revoked tasks now, because they may be far back in their queues."""
+    try:
+        for task_id in ids if hasattr(app.backend, "_get_task_meta_for") else ():
+            if app.backend.get_state(task_id) not in states.READY_STATES:
+                app.backend.mark_as_revoked(task_id, "revoked")
+    except Exception as error:  # the worker that discards the message stores it too
+        _log.warning("the result backend does not show the revocation yet: %r", error)
+
+
+def revoke_stamped(broker: Broker, app: Any, headers: Any, terminate: bool = False, **_: Any) -> str:
+    """Revoke the messages that have any of these stamps. Celery's command line gives them as KEY=VALUE."""
+    stamps = headers if isinstance(headers, Mapping) else dict(each.split("=")[:2] for each in headers)
+    _record(broker.client, dict.fromkeys(stamp_revocations(stamps), 0), terminate)
     return f"headers {headers} flagged as revoked" + ("" if terminate else ", but not terminated")
 
 
-CHANGES: Mapping[str, Callable[..., str]] = {"revoke": revoke, "revoke_by_stamped_headers": revoke_stamped}
+CHANGES: Mapping[str, Callable[..., str]] = {
+    "revoke": revoke,
+    "terminate": partial(revoke, terminate=True),
+    "revoke_by_stamped_headers": revoke_stamped,
+}
 
 
 def _record(client: Client, keys: Mapping[str, int], terminate: bool) -> None:
@@ -96,10 +133,13 @@ def _record(client: Client, keys: Mapping[str, int], terminate: bool) -> None:
 
 
 def _terminate(client: Client, revocations: Collection[str]) -> None:
-    """Kill the running tasks that are revoked. Another task tells Celery, because the worker may not survive."""
+    """Kill the revoked tasks that run with `--celery-app`. Another task tells Celery, as the worker may not survive."""
+    celery_workers = set()  # which terminate their own tasks
+    with suppress(Refused):  # nodes before 0.7 have none
+        celery_workers = {worker.name for worker in client.workers() if worker.queues}
     for page in client.unfinished("running", with_arguments=True):
         for task in page.tasks:
-            if not (queue := split_handler(task.handler)[1]):
+            if not (queue := split_handler(task.handler)[1]) or task.node in celery_workers:
                 continue
             arguments = task.arguments or client.explain(task.key).arguments  # a list omits large ones
             if arguments and (message := message_of(arguments)) and set(revocations_of(message)) & set(revocations):

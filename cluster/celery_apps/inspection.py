@@ -1,6 +1,6 @@
-"""The replies to `ping` and `inspect`, from the nodes' reports.
+"""The replies to `ping` and `inspect` for `--celery-app`, from the nodes' reports. `celery worker` answers itself.
 
-Each node with Celery handlers, its own or those of its workers, is one Celery worker named `celery@NODE`.
+Each node with a Celery application, its own or that of its workers, is one Celery worker named `celery@NODE`.
 """
 
 from __future__ import annotations
@@ -14,12 +14,13 @@ from kombu import Exchange, Queue
 from kombu.utils import json
 
 from quorate.cluster.celery_apps.broker import Broker
-from quorate.cluster.celery_apps.messages import ENDED, Message, handler_of, split_handler, unpack
+from quorate.cluster.celery_apps.messages import Message, handler_of, split_handler, unpack
 from quorate.cluster.values.task import CELERY_MESSAGE, TaskState
 from quorate.cluster.values.views import NodeView, UnfinishedView
 from quorate.executor import decode_arguments
 
 LISTED_MAX = 10_000
+BUILT_IN = "celery.accumulate"  # a task of every application, which only `--celery-app` declares by name
 QUERIED_STATES = {
     TaskState.RUNNING: "active",
     TaskState.WAITING: "reserved",
@@ -61,7 +62,7 @@ class Inspection:
 
     def registered(self, worker: str) -> Any:
         names = (split_handler(handler) for handler in _handlers(self.workers[worker]))
-        return sorted({task for task, queue in names if queue and not task.startswith("celery.")})
+        return sorted({task for task, queue in names if queue and not task.startswith(("celery.", "*"))})
 
     def stats(self, worker: str) -> Any:
         node, total = self.workers[worker], dict[str, int]()
@@ -101,7 +102,9 @@ class Inspection:
 
     @cached_property
     def _hosts(self) -> dict[str, str]:
-        return {hosted.name: name for name, node in self.workers.items() for hosted in node.workers}
+        return {
+            hosted.name: name for name, node in self.workers.items() for hosted in node.workers if not hosted.queues
+        }
 
     @cached_property
     def _running(self) -> list[UnfinishedView]:
@@ -133,8 +136,8 @@ class Inspection:
 
     def _first_consumer(self, handler: str) -> str | None:
         """Return the worker under which a task that no worker holds is listed."""
-        ended = handler_of(ENDED, split_handler(handler)[1])
-        return min((name for name, node in self.workers.items() if ended in _handlers(node)), default=None)
+        built_in = handler_of(BUILT_IN, split_handler(handler)[1])
+        return min((name for name, node in self.workers.items() if built_in in _handlers(node)), default=None)
 
     def _describe(self, worker: str, task: UnfinishedView) -> dict[str, Any]:
         """Describe a task as `Request.info` does. Only a plain JSON body is decoded."""
@@ -170,7 +173,7 @@ def _handlers(node: NodeView) -> set[str]:
 
 
 def _queues(node: NodeView) -> list[str]:
-    return sorted(queue for task, queue in map(split_handler, _handlers(node)) if task == ENDED)
+    return sorted(queue for task, queue in map(split_handler, _handlers(node)) if task == BUILT_IN)
 
 
 def _alias(task: UnfinishedView) -> str:

@@ -24,6 +24,7 @@ Packed = list[Any]  # a message's JSON text without its body, and the body
 
 OPTIONS = "quorate"  # the option of a Celery task, or of one call, that holds Quorate's own options
 IS_DUPLICATE = "quorate_is_duplicate"  # the property of a message that only tells Celery that its ID will not run
+QUEUE = "quorate_queue"  # the property in which `celery worker` finds the queue of a message
 ENDED = "celery.ended"  # on each queue, the handler that tells Celery of a task that has ended without its knowledge
 REVOCATION = "celery.revocation"  # the handler of the tasks whose idempotency keys record revocations
 
@@ -87,6 +88,13 @@ def task_of(queue: str, message: Message, priority: str = "normal") -> NewTask:
         **{"priority": priority, **options},
     )
     return replace(task, awaits_handler=True)
+
+
+def inherit_options(retry: Message, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Give a retry the options of its call that still apply, unless it has its own. Return the call's."""
+    if inherited := {name: value for name, value in options.items() if name in INHERITED_OPTIONS}:
+        retry["properties"].setdefault(OPTIONS, inherited)
+    return inherited
 
 
 def as_duplicate(message: Message) -> Message:

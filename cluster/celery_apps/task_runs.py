@@ -17,9 +17,9 @@ from celery.worker import state
 from kombu.serialization import prepare_accept_content
 
 from quorate.cluster.celery_apps.broker import Broker
-from quorate.cluster.celery_apps.messages import INHERITED_OPTIONS, IS_DUPLICATE, OPTIONS, Message, handler_of, task_of
+from quorate.cluster.celery_apps.messages import IS_DUPLICATE, OPTIONS, Message, handler_of, inherit_options, task_of
+from quorate.cluster.celery_apps.publishing import intercept
 from quorate.cluster.celery_apps.time_limits import HardTimeLimit, time_limits
-from quorate.cluster.celery_apps.transport import intercept
 from quorate.cluster.values.celery_revocations import NOT_REVOKED, REVOKED, revocations_of
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.executor import Context, Guarantee, RetryLater
@@ -175,12 +175,10 @@ class TaskRun:
         own, headers = self._message["headers"], message["headers"]
         if headers["id"] != own["id"]:
             return False
-        inherited = {name: value for name, value in self._options.items() if name in INHERITED_OPTIONS}
         is_retry = headers.get("retries", 0) > own.get("retries", 0)
-        if is_retry and inherited:
-            message["properties"].setdefault(OPTIONS, inherited)
+        inherited = inherit_options(message, self._options) if is_retry else {}
         if self._options.get("guarantee", self._queued.guarantee) == Guarantee.AT_MOST_ONCE:
-            if is_retry and "order_key" in inherited:
+            if "order_key" in inherited:
                 raise Refused("a retry would lose its position in its order key: give the task acks_late=True")
             return False
         if is_retry and handler_of(headers["task"], queue) == self._context.handler:

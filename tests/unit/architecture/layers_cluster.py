@@ -103,6 +103,8 @@ CORES = (
     "cluster/celery/publishing/submit_options.py",
     "cluster/celery/publishing/task_ids.py",
     "cluster/celery/loading/task_options.py",
+    "cluster/celery_apps/consumer/prefetched.py",
+    "cluster/celery_apps/consumer/run_counts.py",
     "cluster/chaos/checking/availability.py",
     "cluster/chaos/checking/fan_outs.py",
     "cluster/chaos/checking/history.py",

@@ -15,12 +15,16 @@ from tests.unit.architecture.source_tree import FILES, ROOT
 USED_ELSEWHERE = (
     *("cluster/celery/", "cluster/django_tasks/backend.py", "cluster/outbox/django_app/"),  # Celery's and Django's API
     *("cluster/celery_apps/transport.py", "cluster/celery_apps/worker.py:on_"),  # Kombu and Celery
+    "cluster/celery_apps/consumer/boot_step.py",  # Celery loads it by name
     *("consensus/raft/library.py", "consensus/storage/journal.py"),  # pysyncobj
     *("executor/checks/email_check.py:_create_socket", "executor/checks/http_check.py:http"),  # imaplib and urllib
     *("executor/handlers/http_connection.py", "cluster/rpc/submit_links.py:data_received"),  # httptools and asyncio
     *("cluster/server/deferred_waits.py:intercept_service", "cluster/server/guard.py:intercept_service"),  # gRPC
     "executor/running/worker_process/reporting/output.py",  # the methods of `sys.stdout`
-    "executor/running/worker_process/reporting/task_log.py:emit",  # logging
+    *(
+        "executor/running/worker_process/reporting/task_log.py:emit",
+        "cluster/celery_apps/consumer/relay.py:emit",
+    ),  # logging
     *("executor/engine/report_calls.py:zygote_pid", "cluster/local/local_cluster.py:await_end"),  # released
     "cluster/cli/deployment/chaos.py:ONE",  # a value of an option
 )

@@ -27,6 +27,7 @@ HOMES = {  # library -> the files, or folders, that may import it
         "executor/running/remote_workers/",
     ),
     "msgspec": (
+        "cluster/celery_apps/consumer/links.py",
         "cluster/values/broadcasts.py",
         "cluster/node/broadcasts/",
         "cluster/values/workers/",

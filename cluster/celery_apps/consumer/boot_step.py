@@ -1,0 +1,68 @@
+"""The boot step that gives Celery's consumer a relay and a session. The transport adds it to every `celery worker`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from celery import bootsteps, signals
+from celery.worker import state
+
+from quorate.cluster.celery_apps.consumer.declarations import task_declarations
+from quorate.cluster.celery_apps.consumer.deliveries import Deliveries
+from quorate.cluster.celery_apps.consumer.links import readable
+from quorate.cluster.celery_apps.consumer.relays import RelayProcess
+from quorate.cluster.celery_apps.transport import Transport
+from quorate.cluster.values.errors import SettingsError
+from quorate.executor import HandlerError
+
+STARTING_POLL_S = 0.2  # how soon a shutdown is noticed while no node responds
+
+
+class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Celery stops and starts the step again after an error in its event loop, which opens a new session."""
+
+    requires = ("celery.worker.consumer.tasks:Tasks", "celery.worker.consumer.control:Control")
+
+    def include_if(self, consumer: Any) -> bool:
+        return isinstance(consumer.conninfo.transport, Transport)
+
+    def create(self, consumer: Any) -> None:
+        """Start the relay, before the pool forks. Celery would only log any exception but `SystemExit`."""
+        self._sessions: list[Deliveries] = []
+        try:
+            self._tasks = task_declarations(consumer.app.tasks)
+            self._relay = RelayProcess(consumer.conninfo.transport.broker)
+            self._relay.start()
+        except (HandlerError, SettingsError) as error:
+            raise SystemExit(f"celery worker cannot start: {error}") from None
+        signals.task_received.connect(self._received, sender=consumer)
+        signals.task_revoked.connect(self._revoked)
+
+    def start(self, consumer: Any) -> None:
+        """Return once the session is open, so that Celery's "ready" is true."""
+        deliveries = Deliveries(consumer, self._relay.open_link(), self._tasks)
+        self._sessions.append(deliveries)
+        while not deliveries.is_ready:
+            state.maybe_shutdown()
+            if readable([deliveries.link], STARTING_POLL_S):
+                deliveries.read()
+        consumer.task_consumer.channel.consume_tasks(deliveries)
+
+    def stop(self, consumer: Any) -> None:
+        for deliveries in self._sessions[-1:]:
+            deliveries.leave()
+
+    def shutdown(self, consumer: Any) -> None:
+        signals.task_received.disconnect(self._received, sender=consumer)
+        signals.task_revoked.disconnect(self._revoked)
+        sessions, self._sessions = self._sessions, []
+        for deliveries in sessions:
+            deliveries.close()
+        self._relay.stop()
+
+    def _received(self, request: Any, **_: Any) -> None:
+        self._sessions[-1].received(request)
+
+    def _revoked(self, request: Any, expired: bool, **_: Any) -> None:
+        for deliveries in self._sessions:
+            deliveries.revoked(request, is_expired=expired)

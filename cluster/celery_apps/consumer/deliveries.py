@@ -1,0 +1,267 @@
+"""Passes the relay's messages to Celery's consumer, and tells the relay how each has ended.
+
+A message whose `Request` goes to the pool is followed to the task's end. Any other, as with celery-batches or an
+unknown task, ends when it is acknowledged or rejected.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any
+
+from celery import states
+from celery.exceptions import NotRegistered, Reject, WorkerTerminate
+from celery.worker import state
+
+from quorate.cluster.celery_apps.consumer import links
+from quorate.cluster.celery_apps.consumer.declarations import declarations
+from quorate.cluster.celery_apps.consumer.links import Deliver, Ended, Link
+from quorate.cluster.celery_apps.consumer.requests import FollowedRequest, failure, requeued
+from quorate.cluster.celery_apps.endings import report_ending
+from quorate.cluster.celery_apps.messages import ENDED, IS_DUPLICATE, QUEUE, REVOCATION, Message, split_handler, unpack
+from quorate.cluster.celery_apps.task_runs import RECORDED, QueuedTask
+from quorate.cluster.values.task import CELERY_MESSAGE
+from quorate.executor import Guarantee, Handler, Status, decode_arguments
+
+CLOCK_ERROR = timedelta(seconds=5)  # a message that is due later than this was released early by an operator
+
+_log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class _Delivery:
+    """`settled` is Celery's answer while it is still receiving the message, when a revocation may yet follow."""
+
+    run: Deliver
+    message: Any = None
+    request: FollowedRequest | None = None
+    is_arriving: bool = True
+    settled: Ended | None = None
+
+    @property
+    def is_in_pool(self) -> bool:
+        return self.request is not None and self.request.is_submitted
+
+
+class Deliveries:
+    """The messages of one session. `consumer` is Celery's, and `tasks` the result of `task_declarations`.
+
+    Attributes:
+        is_ready: Whether the session has been opened.
+    """
+
+    def __init__(self, consumer: Any, link: Link, tasks: Mapping[str, Handler]) -> None:
+        self.link = link
+        self.is_ready = self._is_leaving = False
+        self._consumer = consumer
+        self._channel = consumer.task_consumer.channel
+        self._transport = consumer.connection.transport
+        self._tasks = tasks
+        self._queues = {queue.name for queue in consumer.task_consumer.queues}
+        self._undelivered: deque[Deliver] = deque()
+        self._open: dict[int, _Delivery] = {}  # by tag
+        link.send(links.Start(consumer.hostname, self._consume(), self._prefetch()))
+
+    def _consume(self) -> links.Consume:
+        return links.Consume([each.to_fields() for each in declarations(self._queues, self._tasks)])
+
+    def _prefetch(self) -> links.Prefetch:
+        return links.Prefetch(self._channel.qos.prefetch_count, self._consumer.pool.num_processes or 0)
+
+    # Calls of the channel.
+
+    def consume(self, queue: str) -> None:
+        if queue not in self._queues:
+            self._queues.add(queue)
+            self.link.send(self._consume())
+
+    def cancel(self, queue: str) -> None:
+        """Stop consuming a queue, and hand back its messages that have not started."""
+        if not self._is_leaving:
+            self._queues.discard(queue)
+            self.link.send(self._consume())
+            self._stop([tag for tag, run in self._runs() if split_handler(run.handler)[1] == queue], interrupts=False)
+
+    def prefetch_changed(self) -> None:
+        self.link.send(self._prefetch())
+
+    def acknowledge(self, tag: int) -> None:
+        if (delivery := self._open.get(tag)) is not None and not delivery.is_in_pool:
+            error = _decoding_error(delivery.message)  # Celery acknowledges such a message in order to drop it
+            self._settle(delivery, Ended(tag, Status.DONE) if error is None else failure(tag, error))
+
+    def reject(self, tag: int, *, requeue: bool) -> None:
+        if (delivery := self._open.get(tag)) is not None and not delivery.is_in_pool:
+            name, error = delivery.message.headers["task"], _decoding_error(delivery.message)
+            error = error or (
+                Reject("Celery has rejected it") if name in self._consumer.app.tasks else NotRegistered(name)
+            )
+            self._settle(delivery, requeued(tag, "Celery has requeued it") if requeue else failure(tag, error))
+
+    def _settle(self, delivery: _Delivery, ended: Ended) -> None:
+        if delivery.is_arriving:
+            delivery.settled = ended
+        else:
+            self._end(ended)
+
+    def _end(self, ended: Ended) -> None:
+        if (delivery := self._open.pop(ended.tag, None)) is not None:
+            self.link.send(ended)
+            if delivery.request is not None:
+                delivery.request.release()
+
+    # Celery's signals, and its shutdown.
+
+    def received(self, request: Any) -> None:
+        if (delivery := self._open.get(tag := request.message.delivery_tag)) is not None:
+            delivery.request = FollowedRequest(tag, request, self._consumer.pool, self.link.send, self._end)
+
+    def revoked(self, context: Any, *, is_expired: bool) -> None:
+        """Celery has discarded a message, or is terminating its task."""
+        tag = (getattr(context, "properties", None) or {}).get("delivery_tag", 0)
+        if (delivery := self._open.get(tag)) is None or delivery.message.headers["id"] != context.id:
+            return
+        if delivery.request is not None and delivery.request.has_started:
+            delivery.request.is_revoked = True
+        else:
+            self._end(Ended(tag, Status.EXPIRED if is_expired and delivery.run.attempt == 1 else Status.CANCELLED))
+
+    def leave(self) -> None:
+        """Take no more messages, and hand back those that have not started."""
+        self._is_leaving = True
+        self.link.send(links.Leave())
+        self._stop([tag for tag, _ in self._runs()], interrupts=False)
+
+    def close(self) -> None:
+        """Hand back what the stopped pool has left, as closing a channel does."""
+        self._is_leaving = True
+        while links.readable([self.link], 0) and self._read_last():
+            pass
+        self._stop([tag for tag, _ in self._runs()], interrupts=False)
+        self.link.send(links.Close())
+
+    def _read_last(self) -> bool:
+        try:
+            self._undelivered += (each for each in self.link.read() if isinstance(each, Deliver))
+        except OSError:
+            return False
+        return True
+
+    # The relay's messages.
+
+    def read(self) -> None:
+        """Read from the link, which has data. Raises `WorkerTerminate` if the session cannot continue."""
+        try:
+            messages = self.link.read()
+        except OSError:
+            messages = [links.Failed("its relay process has exited")]
+        for message in messages:
+            match message:
+                case Deliver():
+                    self._undelivered.append(message)
+                case links.Stop(tags=tags, interrupts=interrupts):
+                    self._stop(tags, interrupts=interrupts)
+                case links.Ready():
+                    self.is_ready = True
+                case links.Log(level=level, text=text):
+                    _log.log(level, "%s", text)
+                case links.Failed(why=why):
+                    _log.critical("the worker cannot consume from its quorate:// broker: %s", why)
+                    self._stop([tag for tag, _ in self._runs()], interrupts=True)
+                    self._consumer.controller.exitcode = 1
+                    raise WorkerTerminate(1)
+
+    def _runs(self) -> list[tuple[int, Deliver]]:
+        return [(run.tag, run) for run in (*self._undelivered, *(each.run for each in list(self._open.values())))]
+
+    def _stop(self, tags: Iterable[int], *, interrupts: bool) -> None:
+        undelivered = {run.tag: run for run in self._undelivered}
+        for tag in tags:
+            if undelivered.pop(tag, None) is not None:
+                self.link.send(Ended(tag, Status.RETURNED))
+            elif (delivery := self._open.get(tag)) is not None and delivery.request is not None:
+                delivery.request.stop(interrupts=interrupts)
+        self._undelivered = deque(undelivered.values())
+
+    @property
+    def has_waiting(self) -> bool:
+        """Whether a message is waiting for `deliver_next`."""
+        return bool(self._undelivered)
+
+    def deliver_next(self) -> None:
+        """Pass one message to Celery. The solo pool runs its task before this returns."""
+        run = self._undelivered.popleft()
+        task, queue = split_handler(run.handler)
+        if self._is_leaving or (queue and queue not in self._queues):
+            self.link.send(Ended(run.tag, Status.RETURNED))
+            return
+        try:
+            message = self._message_in(run, task, queue)
+        except Exception as error:
+            _log.exception("task %s cannot be passed to Celery", run.handler)
+            self.link.send(Ended(run.tag, Status.FAILED, failure(run.tag, error).error))
+            return
+        if message is None:
+            self.link.send(Ended(run.tag, Status.DONE))
+        else:
+            self._deliver(run, queue, message)
+
+    def _message_in(self, run: Deliver, task: str, queue: str) -> Message | None:
+        """Return the message for Celery, or carry out one of Quorate's own tasks and return None."""
+        if task == REVOCATION:
+            return None
+        args, kwargs = decode_arguments(run.arguments)
+        if task == ENDED:
+            key, _, its_kwargs, error = args
+            if not error.startswith(RECORDED):
+                message = unpack(its_kwargs[CELERY_MESSAGE])
+                report_ending(self._queued(message, queue), key, message, error)
+            return None
+        if CELERY_MESSAGE not in kwargs:
+            raise TypeError("the task is not a Celery message: publish it with Celery instead of submitting it")
+        message = unpack(kwargs[CELERY_MESSAGE])
+        headers, properties = message["headers"], message["properties"]
+        if properties.get(IS_DUPLICATE) and self._queued(message, queue).state(headers["id"]) in states.READY_STATES:
+            return None  # the original had the same ID, and keeps its result
+        if headers.get("eta") and _is_far_off(headers["eta"]):
+            headers["eta"] = None
+        properties |= {"delivery_tag": run.tag, QUEUE: queue}
+        properties["delivery_info"]["redelivered"] = run.attempt > 1
+        return message
+
+    def _queued(self, message: Message, queue: str) -> QueuedTask:
+        task = self._consumer.app.tasks[message["headers"]["task"]]
+        return QueuedTask(self._consumer.controller, self._transport.broker, task, queue, Guarantee.AT_LEAST_ONCE)
+
+    def _deliver(self, run: Deliver, queue: str, message: Message) -> None:
+        task_id = message["headers"]["id"]
+        delivery = self._open[run.tag] = _Delivery(run, self._channel.message_to_python(message))
+        is_revoked = (run.is_revoked or message["properties"].get(IS_DUPLICATE)) and task_id not in state.revoked
+        if is_revoked:
+            state.revoked.add(task_id)
+        try:
+            self._channel.deliver(queue, delivery.message)
+        finally:
+            if is_revoked:
+                state.revoked.discard(task_id)
+            delivery.is_arriving = False
+            if delivery.settled is not None:
+                self._end(delivery.settled)
+
+
+def _decoding_error(message: Any) -> Exception | None:
+    try:
+        if message.errors:  # from decompressing the body
+            message._reraise_error()
+        message.decode()
+    except Exception as error:
+        return error
+    return None
+
+
+def _is_far_off(eta: str) -> bool:
+    return datetime.fromisoformat(eta).astimezone() > datetime.now().astimezone() + CLOCK_ERROR
