@@ -62,7 +62,7 @@ OutcomeOption = Annotated[
     typer.Option(
         "--outcome",
         metavar="dead|abandoned",
-        help="Only tasks with this outcome. An abandoned task is an at-most-once task that may or may not have run.",
+        help="Only tasks with this outcome. An abandoned task may or may not have run, and must not run again.",
     ),
 ]
 AllOption = Annotated[

@@ -69,7 +69,7 @@ class DeadView:
         attempts: Its failed attempts.
         arguments: The encoded arguments if they were requested, otherwise `None`.
         settled: A note such as `"discarded by alice"` if it has been retried or discarded, otherwise empty.
-        outcome: `"dead"`, or `"abandoned"` for an at-most-once task that may have run and is not run again.
+        outcome: `"dead"`, or `"abandoned"` for a task that may have run and must not run again.
         retried_as: The key of the task that retries it, or 0.
         description: Its tenant and options, or `None` if the record is not a task.
     """
