@@ -170,11 +170,12 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         self.connection.wake()
 
     def basic_cancel(self, consumer_tag: str) -> None:
-        queue = self._tag_to_queue.get(consumer_tag)
+        if (queue := self._tag_to_queue.get(consumer_tag)) is None:
+            return
         super().basic_cancel(consumer_tag)
         if queue in self.connection.mailbox:
             self.connection.mailbox.remove(queue)
-        elif queue is not None and self._tasks is not None:
+        elif self._tasks is not None:
             self._tasks.cancel(queue)
 
     def basic_qos(self, prefetch_size: int = 0, prefetch_count: int = 0, apply_global: bool = False) -> None:

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import os
 import signal
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from importlib import import_module
 from typing import Any
 
 from celery import exceptions
+from celery.concurrency import thread
 from celery.worker import state
 
 from quorate.cluster.celery_apps.consumer.declarations import has_own_strategy
@@ -46,6 +49,11 @@ def _describe(error: BaseException) -> str:
         return type(error).__name__
 
 
+def _queues_in_process(pool: Any) -> bool:
+    """Return whether the pool has a queue of its own, but calls `on_accepted` where an exception prevents the task."""
+    return bool(pool.is_green) or isinstance(pool, thread.TaskPool)
+
+
 class FollowedRequest:
     """`started` and `end` report to the relay. `end` ignores all calls but the first.
 
@@ -63,7 +71,8 @@ class FollowedRequest:
         self._pool = pool
         self._started = started
         self._end = end
-        self._job: Any = None
+        self._gate = threading.RLock()  # decides between a start and a withdrawal; a signal handler may withdraw
+        self._has_passed_gate = False
         self.is_submitted = self._is_withdrawn = self._is_stopped = self._is_requeued = False
         for name, wrapper in self._wrappers().items():
             setattr(request, name, partial(wrapper, getattr(request, name)))
@@ -89,10 +98,9 @@ class FollowedRequest:
 
     def stop(self, *, interrupts: bool) -> None:
         """Hand the task back if it can still be kept from starting, and otherwise interrupt it if asked to."""
-        future = getattr(self._job, "f", None)  # only the thread pool queues tasks
-        is_queued = not self.is_submitted and not has_own_strategy(self._request.task)
-        if is_queued or (future is not None and future.cancel()):
-            self._is_withdrawn = True
+        with self._gate:
+            self._is_withdrawn = not (self._has_passed_gate or has_own_strategy(self._request.task))
+        if self._is_withdrawn:
             state.task_ready(self._request)
             self._end(Ended(self._tag, Status.RETURNED))
         elif interrupts:
@@ -107,14 +115,20 @@ class FollowedRequest:
     # The wrappers, which get the request's own method first.
 
     def _execute_using_pool(self, execute: Callable[..., Any], *args: Any, **options: Any) -> Any:
-        if self._is_withdrawn:
+        if self._is_withdrawn or not (_queues_in_process(self._pool) or self._pass_gate()):
             state.task_ready(self._request)
             raise exceptions.TaskRevokedError(self._request.id)  # frees its slot
         self.is_submitted = True
-        self._job = execute(*args, **options)
-        return self._job
+        return execute(*args, **options)
+
+    def _pass_gate(self) -> bool:
+        with self._gate:
+            self._has_passed_gate = not self._is_withdrawn
+            return self._has_passed_gate
 
     def _on_accepted(self, on_accepted: Callable[..., Any], pid: int, *args: Any, **options: Any) -> None:
+        if _queues_in_process(self._pool) and (self._is_withdrawn or self._request.revoked() or not self._pass_gate()):
+            raise import_module("greenlet").GreenletExit if self._pool.is_green else exceptions.TaskRevokedError
         task = self._request.task
         is_repeatable = (
             task.acks_late or (getattr(task, OPTIONS, None) or {}).get("guarantee") == Guarantee.AT_LEAST_ONCE
