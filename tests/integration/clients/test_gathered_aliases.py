@@ -14,7 +14,7 @@ from quorate.cluster.node.all_tables import new_tables
 from quorate.consensus import StoredLedger
 from tests.waiting import WITHIN_S, until
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(180)]
 HANDLERS = ("tests.integration.clients.test_gathered_aliases",)
 
 
