@@ -11,19 +11,18 @@ from celery.app.defaults import DEFAULT_TASK_LOG_FMT
 from celery.utils.imports import symbol_by_name
 from celery.worker import strategy
 
-from quorate.cluster.values.errors import SettingsError
-
 _log = logging.getLogger(__name__)
 
 
 def check_differences(worker: Any) -> None:
-    """Log a warning for each ignored feature. Raise `SettingsError` if a task cannot run at all."""
+    """Log a warning for each ignored feature, and an error for each task that will fail."""
     app = worker.app
     for name, task in app.tasks.items():
         if symbol_by_name(task.Strategy) is not strategy.default and _may_be_consumed(app, task):
-            raise SettingsError(
-                f"task {name} has its own Strategy, which --celery-app cannot run: use `celery worker` for it, and "
-                "route it to a queue that is not in --celery-queues"
+            _log.error(
+                "task %s has its own Strategy, which --celery-app ignores, so it may fail: use `celery worker` for it, "
+                "and route it to a queue that is not in --celery-queues",
+                name,
             )
     for feature in _ignored_features(worker):
         _log.warning("--celery-app ignores %s: use `celery worker` if you need that", feature)

@@ -6,7 +6,6 @@ import pytest
 from celery import Celery, Task, bootsteps, signals
 from celery.worker import WorkController
 
-from quorate import SettingsError
 from quorate.cluster.celery_apps.differences import check_differences
 
 
@@ -65,11 +64,14 @@ def test_each_ignored_feature_names_celerys_worker(app, caplog):
         assert "`celery worker`" in message
 
 
-def test_a_task_with_its_own_strategy_is_refused_unless_it_is_routed_elsewhere(app):
+def test_a_task_with_its_own_strategy_is_named_unless_it_is_routed_elsewhere(app, caplog):
     app.task(name="count", base=Batches, shared=False)(count)
     app.conf.task_routes = {"count": {"queue": "batched"}}
     app.amqp.queues.select(["celery"])
     check_differences(Unstarted(app))
+    assert caplog.messages == []
     app.amqp.queues.select(["celery", "batched"])
-    with pytest.raises(SettingsError, match=r"task count has its own Strategy.*`celery worker`"):
-        check_differences(Unstarted(app))
+    check_differences(Unstarted(app))
+    [message] = caplog.messages
+    assert message.startswith("task count has its own Strategy")
+    assert "`celery worker`" in message
