@@ -17,7 +17,7 @@ from celery import states
 from kombu.matcher import match
 
 from quorate.cluster.celery_apps.broker import Broker
-from quorate.cluster.celery_apps.inspection import INSPECTIONS, Inspection, message_of
+from quorate.cluster.celery_apps.inspection import INSPECTIONS, Inspection, celery_workers, message_of
 from quorate.cluster.celery_apps.messages import ENDED, REVOCATION, handler_of, split_handler
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.new_tasks import new_task
@@ -52,11 +52,14 @@ def carry_out(
     """Apply a command to the cluster, and broadcast it to Celery's own workers. Raises `Refused` or `Unavailable`.
 
     Returns:
-        The reply of each addressed node with `--celery-app`, and whether any of Celery's workers is listening.
+        The replies that come from the cluster's reports, and whether any of Celery's workers has received the command.
     """
     name, arguments = command["method"], command.get("arguments") or {}
     done = CHANGES[name](broker, app, **arguments) if name in CHANGES else None
     inspection = Inspection(broker, arguments)
+    if name == "scheduled":
+        workers = [each for each in (*inspection.workers, *inspection.celery_workers) if _is_addressed(each, command)]
+        return [{worker: inspection.scheduled(worker)} for worker in workers], False
     try:
         is_heard = broadcast.channel in broker.broadcasts.publish([broadcast])
     except Refused:
@@ -134,12 +137,10 @@ def _record(client: Client, keys: Mapping[str, int], terminate: bool) -> None:
 
 def _terminate(client: Client, revocations: Collection[str]) -> None:
     """Kill the revoked tasks that run with `--celery-app`. Another task tells Celery, as the worker may not survive."""
-    celery_workers = set()  # which terminate their own tasks
-    with suppress(Refused):  # nodes before 0.7 have none
-        celery_workers = {worker.name for worker in client.workers() if worker.queues}
+    excluded = celery_workers(client)  # they terminate their own tasks
     for page in client.unfinished("running", with_arguments=True):
         for task in page.tasks:
-            if not (queue := split_handler(task.handler)[1]) or task.node in celery_workers:
+            if not (queue := split_handler(task.handler)[1]) or task.node in excluded:
                 continue
             arguments = task.arguments or client.explain(task.key).arguments  # a list omits large ones
             if arguments and (message := message_of(arguments)) and set(revocations_of(message)) & set(revocations):

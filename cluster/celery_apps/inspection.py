@@ -1,11 +1,13 @@
-"""The replies to `ping` and `inspect` for `--celery-app`, from the nodes' reports. `celery worker` answers itself.
+"""The replies to `ping` and `inspect` for `--celery-app`, from the nodes' reports.
 
 Each node with a Celery application, its own or that of its workers, is one Celery worker named `celery@NODE`.
+`celery worker` answers for itself, except for `scheduled`, because delayed tasks wait in the cluster.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import cached_property
 from itertools import chain, islice
 from typing import Any
@@ -15,6 +17,8 @@ from kombu.utils import json
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.messages import Message, handler_of, split_handler, unpack
+from quorate.cluster.client.client import Client
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import CELERY_MESSAGE, TaskState
 from quorate.cluster.values.views import NodeView, UnfinishedView
 from quorate.executor import decode_arguments
@@ -39,6 +43,13 @@ def message_of(arguments: bytes | None) -> Message | None:
     return unpack(packed) if packed else None
 
 
+def celery_workers(client: Client) -> dict[str, Sequence[str]]:
+    """Return the queues of each `celery worker`, by name. Nodes before 0.7 have none, and refuse the call."""
+    with suppress(Refused):
+        return {worker.name: worker.queues for worker in client.workers() if worker.queues and worker.node}
+    return {}
+
+
 class Inspection:
     """One command with its `arguments`. Each report is fetched once for the replies of all workers."""
 
@@ -53,6 +64,10 @@ class Inspection:
         if others := {peer.api for node in nodes.values() for peer in node.peers if peer.connected} - {"", *nodes}:
             nodes |= {node.api: node for node in self._broker.query_client(",".join(sorted(others))).nodes()}
         return {worker_name(node.name): node for node in nodes.values() if _queues(node)}
+
+    @cached_property
+    def celery_workers(self) -> dict[str, Sequence[str]]:
+        return celery_workers(self._broker.query_client())
 
     def ping(self, worker: str) -> Any:
         return {"ok": "pong"}
@@ -86,7 +101,8 @@ class Inspection:
         return [
             {"eta": message["headers"]["eta"], "priority": 6, "request": self._describe(worker, task)}
             for task in self._delayed
-            if self._first_consumer(task.handler) == worker and (message := message_of(task.arguments))
+            if worker == (self._first_consumer(task.handler) or self._first_celery_worker(task.handler))
+            if (message := message_of(task.arguments))
         ]
 
     def query_task(self, worker: str) -> Any:
@@ -139,12 +155,17 @@ class Inspection:
         built_in = handler_of(BUILT_IN, split_handler(handler)[1])
         return min((name for name, node in self.workers.items() if built_in in _handlers(node)), default=None)
 
+    def _first_celery_worker(self, handler: str) -> str | None:
+        queue = split_handler(handler)[1]
+        return min((name for name, queues in self.celery_workers.items() if queue in queues), default=None)
+
     def _describe(self, worker: str, task: UnfinishedView) -> dict[str, Any]:
         """Describe a task as `Request.info` does. Only a plain JSON body is decoded."""
         name, queue = split_handler(task.handler)
         message = message_of(task.arguments) or {"headers": {}, "content-type": "", "properties": {}}
         headers = message["headers"]
         args, kwargs = headers.get("argsrepr"), headers.get("kwargsrepr")
+        priority = message["properties"].get("priority")
         is_plain = message["content-type"] == "application/json" and not headers.get("compression")
         if is_plain and not self._arguments.get("safe"):
             args, kwargs, _ = json.loads(message["body"])
@@ -157,7 +178,7 @@ class Inspection:
             "hostname": worker,
             "time_start": task.started_ms / 1000 or None,
             "acknowledged": False,
-            "delivery_info": {"exchange": "", "routing_key": queue, "priority": message["properties"].get("priority")},
+            "delivery_info": {"exchange": "", "routing_key": queue, "priority": priority, "redelivered": False},
             "worker_pid": None,
         }
 

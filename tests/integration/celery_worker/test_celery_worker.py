@@ -54,6 +54,8 @@ def test_a_delayed_task_waits_in_the_cluster_until_it_is_due_or_released(bakery,
     assert isinstance(outcome(expired), TaskRevokedError)
     assert bakery.state_of(expired) is TaskState.EXPIRED
     assert bakery.notes("received", late) == []
+    scheduled = until(lambda: bakery.app.control.inspect().scheduled()[worker.name], "it is listed")
+    assert [(one["request"]["id"], one["request"]["args"]) for one in scheduled] == [(late.id, [2, 2])]
     bakery.client.run_now([bakery.key_of(late)])
     assert outcome(late) == 4
 
