@@ -1,7 +1,7 @@
 """The queues of one connection for Celery's control commands, their replies and its events.
 
 These messages are *broadcasts*, whose channel is their exchange. A connection polls a node for them, except in the main
-process of `celery worker`, whose relay does that.
+process of `celery worker`, whose connector does that.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from kombu.utils import json
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.consumer import links
+from quorate.cluster.celery_apps.consumer.connector_process import ConnectorProcess, connector_for
 from quorate.cluster.celery_apps.consumer.links import Link
-from quorate.cluster.celery_apps.consumer.relays import RelayProcess, relay_for
 from quorate.cluster.celery_apps.messages import Message, unpack
 from quorate.cluster.client.broadcasts import Listener
 from quorate.cluster.values.broadcasts import Broadcast
@@ -70,20 +70,20 @@ def broadcast_of(message: Message) -> Broadcast:
 
 def announce(broker: Broker, message: Message) -> None:
     """Publish an event or a reply. It is dropped if it has no listener, or cannot be sent."""
-    if (relay := own_relay(broker)) is not None:
-        relay.publish(broadcast_of(message))
+    if (connector := own_connector(broker)) is not None:
+        connector.publish(broadcast_of(message))
     elif broker.broadcasts.is_heard(message["properties"]["delivery_info"]["exchange"]):
         with suppress(QuorateError):
             broker.broadcasts.publish([broadcast_of(message)])
 
 
-def own_relay(broker: Broker) -> RelayProcess | None:
-    """Return the relay if this is the main process of a Celery worker."""
-    return relay if (relay := relay_for(broker)) is not None and relay.is_own else None
+def own_connector(broker: Broker) -> ConnectorProcess | None:
+    """Return the connector if this is the main process of a Celery worker."""
+    return connector if (connector := connector_for(broker)) is not None and connector.is_own else None
 
 
 class Mailbox:
-    """Has either a `link` to the relay or a `listener`, while it has bindings.
+    """Has either a `link` to the connector or a `listener`, while it has bindings.
 
     Attributes:
         consumed: The queues that have a consumer.
@@ -106,9 +106,9 @@ class Mailbox:
         if is_known and binding.key:
             return
         if not self._bindings and self.link is None:
-            relay = None if is_reply(binding.exchange) else own_relay(self._broker)
-            self.link = relay.open_link() if relay else None
-            self._listener = None if relay else self._broker.broadcasts.listener()
+            connector = None if is_reply(binding.exchange) else own_connector(self._broker)
+            self.link = connector.open_link() if connector else None
+            self._listener = None if connector else self._broker.broadcasts.listener()
         self._bindings.append(binding)
         if not is_known:
             with suppress(*[Refused] * is_reply(binding.exchange)):
@@ -146,7 +146,7 @@ class Mailbox:
         )
 
     def read(self) -> None:
-        """Read from the link, which has data. Raises `OSError` if the relay has ended."""
+        """Read from the link, which has data. Raises `OSError` if the connector has ended."""
         assert self.link is not None
         for message in self.link.read():
             if isinstance(message, links.Carry):

@@ -14,8 +14,8 @@ from celery import Celery, current_app
 from celery._state import get_current_worker_task
 
 from quorate.cluster.celery_apps.broker import QUERY_S, Broker
+from quorate.cluster.celery_apps.consumer.connector_process import connector_for
 from quorate.cluster.celery_apps.consumer.links import Retried
-from quorate.cluster.celery_apps.consumer.relays import relay_for
 from quorate.cluster.celery_apps.messages import (
     OPTIONS,
     QUEUE,
@@ -92,11 +92,13 @@ def _keeps_position(broker: Broker) -> Callable[[str, Message], bool]:
         guarantee = inherited.get("guarantee") or (getattr(task, OPTIONS, None) or {}).get("guarantee")
         if guarantee == Guarantee.AT_MOST_ONCE:
             raise Refused("a retry would lose its position in its order key: remove the guarantee at-most-once")
-        if (relay := relay_for(broker)) is None:
+        if (connector := connector_for(broker)) is None:
             raise Refused("a retry would lose its position in its order key: set worker_pool_start_method to fork")
         retry = task_of(queue, message)
         after_s = max(0.0, retry.at_ms / 1000 - time.time())
-        relay.ask(Retried(own["delivery_tag"], Fault(class_names(RetryLater), after_s, next_arguments=retry.arguments)))
+        connector.ask(
+            Retried(own["delivery_tag"], Fault(class_names(RetryLater), after_s, next_arguments=retry.arguments))
+        )
         return True
 
     return take

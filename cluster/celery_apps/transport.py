@@ -1,7 +1,8 @@
 """The Kombu transport for `quorate://` URLs. `quorate.pth` registers it when Kombu is imported.
 
-Task messages are submitted (`publishing.py`), and only `celery worker` can consume them (`consumer/`). Control commands,
-their replies and events are broadcasts (`mailbox.py`), and some commands also act on the cluster (`control.py`).
+Task messages are submitted (`publishing.py`), and only `celery worker` can consume them (`consumer/`). Control
+commands, their replies and events are broadcasts (`mailbox.py`), and some commands also act on the cluster
+(`control.py`).
 """
 
 from __future__ import annotations
@@ -21,8 +22,8 @@ from kombu.transport import virtual
 
 from quorate.cluster.celery_apps import control
 from quorate.cluster.celery_apps.broker import SCHEME, Broker
+from quorate.cluster.celery_apps.consumer.connector_process import connector_for
 from quorate.cluster.celery_apps.consumer.links import Link, readable
-from quorate.cluster.celery_apps.consumer.relays import relay_for
 from quorate.cluster.celery_apps.mailbox import (
     PIDBOX,
     Binding,
@@ -200,7 +201,7 @@ class BrokerUnavailable(OperationalError, Unavailable):  # type: ignore[misc]
 
 
 class Transport(virtual.Transport):  # type: ignore[misc]
-    """One connection. Only in a worker does it have sockets: the links to the relay, which wake the event loop."""
+    """One connection. Only in a worker does it have sockets: the links to the connector, which wake the event loop."""
 
     Channel = Channel
     driver_type = driver_name = "quorate"
@@ -226,7 +227,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     def establish_connection(self) -> Any:
         """Raise `Unavailable` unless a node responds, because applications use a connection as a health check."""
-        if intercept.get() is None and relay_for(self.broker) is None:
+        if intercept.get() is None and connector_for(self.broker) is None:
             with suppress(Refused):  # the token may lack the role for this call
                 self.broker.query_client().queues()
         return super().establish_connection()
@@ -252,7 +253,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self._watch()
 
     def _sources(self) -> dict[Link, TaskSource | Mailbox]:
-        """Return the readers of the links. That of the tasks comes first, because it handles the relay's end."""
+        """Return the readers of the links. That of the tasks comes first, because it handles the connector's end."""
         sources = (each for each in (self._tasks, self.mailbox) if each is not None)
         return {each.link: each for each in sources if each.link is not None}
 

@@ -143,7 +143,7 @@ def _fork_lifecycle(worker: Any, broker: Broker) -> None:
 
 
 def _await_shutdown() -> None:
-    """Send this process `STOPPING` when the node or worker starts to shut down. An embedded node does not report that."""
+    """Send this process `STOPPING` when the node or worker starts to shut down, unless the node is embedded."""
     with suppress(OSError, KeyError), socket.socket(socket.AF_UNIX) as connection:
         connection.connect(f"\0{os.environ[SHUTDOWN_VARIABLE]}")
         with suppress(ConnectionResetError):

@@ -1,17 +1,17 @@
 """Makes Celery's own worker, `celery worker`, a worker with a session.
 
 Celery's main process forks, may be patched by gevent, and may run a task that holds the GIL for minutes. It can
-therefore keep neither a gRPC stream nor a lease. A child process, the *relay*, does that for it, and Celery sees only
-local sockets, as with any broker.
+therefore keep neither a gRPC stream nor a lease. A child process, the *connector*, does that for it, and Celery sees
+only local sockets, as with any broker.
 
-    in Celery's process   boot_step.py      starts and stops the consumer with the worker
-                          declarations.py   the handlers that it declares
-                          deliveries.py     passes messages to Celery, and reports how each has ended
-                          requests.py       follows one message through Celery's pool
-                          relays.py         starts the relay, and connects to it
-    between them          links.py          the sockets and their messages
-    in the relay          relay.py          the program, which also carries broadcasts
-                          relay_session.py  takes the place of a worker's executor
-                          prefetched.py     the messages that Celery holds, and its room for more
-                          run_counts.py     the figures for operators
+    in Celery's process   boot_step.py           starts and stops the consumer with the worker
+                          declarations.py        the handlers that it declares
+                          deliveries.py          passes messages to Celery, and reports how each has ended
+                          requests.py            follows one message through Celery's pool
+                          connector_process.py   starts the connector, and opens links to it
+    between them          links.py               the sockets and their messages
+    in the connector      connector.py           the program, which also carries broadcasts
+                          celery_executor.py     takes the place of a worker's executor
+                          prefetched.py          the messages that Celery holds, and its room for more
+                          run_counts.py          the figures for operators
 """

@@ -1,4 +1,4 @@
-"""The boot step that gives Celery's consumer a relay and a session. The transport adds it to every `celery worker`."""
+"""The boot step that gives Celery's consumer a connector and a session. The transport adds it to `celery worker`."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Any
 from celery import bootsteps, signals
 from celery.worker import state
 
+from quorate.cluster.celery_apps.consumer.connector_process import ConnectorProcess
 from quorate.cluster.celery_apps.consumer.declarations import task_declarations
 from quorate.cluster.celery_apps.consumer.deliveries import Deliveries
 from quorate.cluster.celery_apps.consumer.links import readable
-from quorate.cluster.celery_apps.consumer.relays import RelayProcess
 from quorate.cluster.celery_apps.transport import Transport
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor import HandlerError
@@ -27,12 +27,12 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
         return isinstance(consumer.conninfo.transport, Transport)
 
     def create(self, consumer: Any) -> None:
-        """Start the relay, before the pool forks. Celery would only log any exception but `SystemExit`."""
+        """Start the connector, before the pool forks. Celery would only log any exception but `SystemExit`."""
         self._sessions: list[Deliveries] = []
         try:
             self._tasks = task_declarations(consumer.app.tasks)
-            self._relay = RelayProcess(consumer.conninfo.transport.broker)
-            self._relay.start()
+            self._connector = ConnectorProcess(consumer.conninfo.transport.broker)
+            self._connector.start()
         except (HandlerError, SettingsError) as error:
             raise SystemExit(f"celery worker cannot start: {error}") from None
         signals.task_received.connect(self._received, sender=consumer)
@@ -40,7 +40,7 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def start(self, consumer: Any) -> None:
         """Return once the session is open, so that Celery's "ready" is true."""
-        deliveries = Deliveries(consumer, self._relay.open_link(), self._tasks)
+        deliveries = Deliveries(consumer, self._connector.open_link(), self._tasks)
         self._sessions.append(deliveries)
         while not deliveries.is_ready:
             state.maybe_shutdown()
@@ -58,7 +58,7 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
         sessions, self._sessions = self._sessions, []
         for deliveries in sessions:
             deliveries.close()
-        self._relay.stop()
+        self._connector.stop()
 
     def _received(self, request: Any, **_: Any) -> None:
         self._sessions[-1].received(request)

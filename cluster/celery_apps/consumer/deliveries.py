@@ -1,4 +1,4 @@
-"""Passes the relay's messages to Celery's consumer, and tells the relay how each has ended.
+"""Passes the connector's messages to Celery's consumer, and tells the connector how each has ended.
 
 A message whose `Request` goes to the pool is followed to the task's end. Any other, as with celery-batches or an
 unknown task, ends when it is acknowledged or rejected.
@@ -151,14 +151,14 @@ class Deliveries:
             return False
         return True
 
-    # The relay's messages.
+    # The connector's messages.
 
     def read(self) -> None:
         """Read from the link, which has data. Raises `WorkerTerminate` if the session cannot continue."""
         try:
             messages = self.link.read()
         except OSError:
-            messages = [links.Failed("its relay process has exited")]
+            messages = [links.Failed("its connector process has exited")]
         for message in messages:
             match message:
                 case Deliver():

@@ -1,4 +1,4 @@
-"""A *link* is a local socket between a Celery worker and its relay. Each frame is a length and a msgpack message.
+"""A *link* is a local socket between a Celery worker and its connector. Each frame is a length and a msgpack message.
 
 A link has one purpose: a session's tasks (it starts with `Start`), one connection's subscriptions, or broadcasts to
 publish. Both ends are the same installation, so these messages need no version. A *tag* numbers a delivery.
@@ -122,9 +122,9 @@ class Stop(_Message, frozen=True):
     interrupts: bool
 
 
-ToRelay = Start | Consume | Prefetch | Started | Retried | Ended | Leave | Close | Subscribe | Carry
-FromRelay = Ready | Failed | Log | Deliver | Stop | Carry
-_decode = msgspec.msgpack.Decoder(ToRelay | FromRelay).decode
+ToConnector = Start | Consume | Prefetch | Started | Retried | Ended | Leave | Close | Subscribe | Carry
+FromConnector = Ready | Failed | Log | Deliver | Stop | Carry
+_decode = msgspec.msgpack.Decoder(ToConnector | FromConnector).decode
 
 
 class Link:
@@ -141,7 +141,7 @@ class Link:
         self._sending = threading.RLock()
         self._is_sending = False
 
-    def send(self, message: ToRelay | FromRelay) -> None:
+    def send(self, message: ToConnector | FromConnector) -> None:
         """Send a message, or drop it if the link has ended, which its reader learns. A forked child sends nothing."""
         if os.getpid() != self._pid:
             return
@@ -157,10 +157,10 @@ class Link:
                 finally:
                     self._is_sending = False
 
-    def read(self) -> list[ToRelay | FromRelay]:
+    def read(self) -> list[ToConnector | FromConnector]:
         """Wait for data, and return the messages that it completes. Raises `OSError` once the link has ended."""
         if not (data := self._socket.recv(RECEIVE_BYTES)):
-            raise ConnectionResetError("the link between Celery and its relay has ended")
+            raise ConnectionResetError("the link between Celery and its connector has ended")
         unread, start, messages = self._unread, 0, []
         unread += data
         while (body := start + _LENGTH.size) <= len(unread):

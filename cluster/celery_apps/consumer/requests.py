@@ -55,7 +55,7 @@ def _queues_in_process(pool: Any) -> bool:
 
 
 class FollowedRequest:
-    """`started` and `end` report to the relay. `end` ignores all calls but the first.
+    """`started` and `end` report to the connector. `end` ignores all calls but the first.
 
     Attributes:
         is_submitted: Whether it has been passed to the pool. A task's own `Strategy` may never do that.

@@ -36,7 +36,7 @@ class ByHandler(dict[str, Value]):
         return super().__contains__(handler) or super().__contains__(pattern_for(handler))
 
     def get(self, handler: str, default: Any = None, /) -> Any:
-        return self[handler] if handler in self else default
+        return self[handler] if handler in self else default  # noqa: SIM401
 
 
 class HandlerNames(frozenset[str]):

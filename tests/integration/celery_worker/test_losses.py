@@ -1,4 +1,4 @@
-"""What becomes of the tasks of `celery worker` when a node, the worker, its relay or the quorum is lost."""
+"""What becomes of the tasks of `celery worker` when a node, the worker, its connector or the quorum is lost."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_tasks_and_commands_survive_the_death_of_the_workers_node(bakery):
     bakery.local.up()
 
 
-@pytest.mark.parametrize("lost", ["machine", "main process", "relay"])
+@pytest.mark.parametrize("lost", ["machine", "main process", "connector"])
 def test_after_a_loss_only_the_unacknowledged_tasks_are_delivered_again(bakery, lost):
     worker = bakery.start_worker("-c", "2").until_ready()
     early, late = (worker.send(task, lost) for task in ("held", "held_late"))
@@ -53,9 +53,11 @@ def test_after_a_loss_only_the_unacknowledged_tasks_are_delivered_again(bakery, 
     until(lambda: (view := worker.view()) and view.running == 2, "the node knows that both have started")
     if lost == "machine":
         worker.kill_machine()
-    elif lost == "relay":
-        [relay] = (each for each in psutil.Process(worker.process.pid).children() if "relay" in each.cmdline()[3])
-        relay.kill()
+    elif lost == "connector":
+        [connector] = (
+            each for each in psutil.Process(worker.process.pid).children() if "connector" in each.cmdline()[3]
+        )
+        connector.kill()
         assert worker.process.wait(WITHIN_S) == 1
     else:
         os.kill(worker.process.pid, signal.SIGKILL)

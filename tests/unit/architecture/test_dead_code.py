@@ -23,7 +23,7 @@ USED_ELSEWHERE = (
     "executor/running/worker_process/reporting/output.py",  # the methods of `sys.stdout`
     *(
         "executor/running/worker_process/reporting/task_log.py:emit",
-        "cluster/celery_apps/consumer/relay.py:emit",
+        "cluster/celery_apps/consumer/connector.py:emit",
     ),  # logging
     *("executor/engine/report_calls.py:zygote_pid", "cluster/local/local_cluster.py:await_end"),  # released
     "cluster/cli/deployment/chaos.py:ONE",  # a value of an option

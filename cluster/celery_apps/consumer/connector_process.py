@@ -1,4 +1,4 @@
-"""Starts a Celery worker's relay process, and opens links to it."""
+"""Starts a Celery worker's connector process, and opens links to it."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ from quorate.cluster.celery_apps.consumer.links import Link
 from quorate.cluster.values.broadcasts import Broadcast
 from quorate.cluster.values.errors import Unavailable
 
-PROGRAM = "quorate.cluster.celery_apps.consumer.relay"
+PROGRAM = "quorate.cluster.celery_apps.consumer.connector"
 EXIT_S = 10.0  # for reporting the last outcomes and closing the session
 ANSWER_S = 10.0
 
-_running: list[RelayProcess] = []  # more than one only if a test runs several workers in one process
+_running: list[ConnectorProcess] = []  # more than one only if a test runs several workers in one process
 
 
-class RelayProcess:
-    """A relay from `start` until `stop`. Celery's pool processes inherit this object."""
+class ConnectorProcess:
+    """A connector from `start` until `stop`. Celery's pool processes inherit this object."""
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
@@ -50,7 +50,7 @@ class RelayProcess:
         _running.append(self)
 
     def stop(self) -> None:
-        """Wait for the relay to finish. It stays longer only for a task that still runs in this process."""
+        """Wait for the connector to finish. It stays longer only for a task that still runs in this process."""
         if self in _running:
             _running.remove(self)
         with suppress(OSError), self._door, self._its_door:
@@ -61,7 +61,7 @@ class RelayProcess:
             self._outbox.close()
 
     def open_link(self) -> Link:
-        """Return a new link. If the relay has ended, so has the link."""
+        """Return a new link. If the connector has ended, so has the link."""
         own, its = socket.socketpair()
         with its, suppress(OSError):
             socket.send_fds(self._door, [b"L"], [its.fileno()])
@@ -75,7 +75,7 @@ class RelayProcess:
         self._outbox.send(links.Carry([broadcast]))
 
     def ask(self, message: links.Retried) -> None:
-        """Send a message from any process, and wait until the relay has it. Raises `Unavailable`."""
+        """Send a message from any process, and wait until the connector has it. Raises `Unavailable`."""
         with closing(self.open_link()) as link, suppress(OSError):
             link.send(message)
             if links.readable([link], ANSWER_S) and link.read():
@@ -83,6 +83,6 @@ class RelayProcess:
         raise Unavailable("the worker's connection to the cluster has ended")
 
 
-def relay_for(broker: Broker) -> RelayProcess | None:
-    """Return the relay of the Celery worker that this process belongs to, if it is connected to this cluster."""
+def connector_for(broker: Broker) -> ConnectorProcess | None:
+    """Return the connector of the Celery worker that this process belongs to, if it is connected to this cluster."""
     return next((each for each in reversed(_running) if each.broker.addresses == broker.addresses), None)

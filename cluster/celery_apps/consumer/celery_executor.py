@@ -1,8 +1,8 @@
-"""Celery's worker, as the session in its relay sees it: an executor whose tasks become messages on a link.
+"""Celery's worker, as the session in its connector sees it: an executor whose tasks become messages on a link.
 
-Celery cannot be relied on to stop a task, because a pool may be unable to, or its main process may be busy. The relay
-therefore kills the process of a task that outlasts its interruption, and even Celery's main process if a task in it
-would outlast the lease.
+Celery cannot be relied on to stop a task, because a pool may be unable to, or its main process may be busy. The
+connector therefore kills the process of a task that outlasts its interruption, and even Celery's main process if a task
+in it would outlast the lease.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class CeleryExecutor:
     """Implements `WorkerExecutor`. Thread-safe.
 
     Args:
-        celery_pid: Celery's main process, which is the relay's parent.
+        celery_pid: Celery's main process, which is the connector's parent.
         send: Sends a message to Celery without waiting.
         on_outcomes, on_capacity: As for an `Executor`.
         on_acknowledged: Receives the keys of running tasks that must not be repeated.
@@ -63,7 +63,7 @@ class CeleryExecutor:
     def __init__(
         self,
         celery_pid: int,
-        send: Callable[[links.FromRelay], None],
+        send: Callable[[links.FromConnector], None],
         *,
         on_outcomes: Callable[[list[Outcome]], None],
         on_capacity: Callable[[], None],
@@ -85,7 +85,7 @@ class CeleryExecutor:
 
     # Celery's messages.
 
-    def receive(self, message: links.ToRelay) -> None:
+    def receive(self, message: links.ToConnector) -> None:
         match message:
             case links.Started():
                 self._started(message)
@@ -100,7 +100,7 @@ class CeleryExecutor:
                     self._change_room(message)
                 self._on_capacity()
 
-    def _change_room(self, message: links.ToRelay) -> None:
+    def _change_room(self, message: links.ToConnector) -> None:
         match message:
             case links.Consume(handlers=handlers):
                 self._held.consume(map(Handler.from_fields, handlers))
@@ -150,7 +150,7 @@ class CeleryExecutor:
             status, fault = Status.FAILED, delivery.retry
         return Outcome(task.seq, task.key, status, None, ended.error, ended.traceback, run_s, fault=fault)
 
-    # The relay's clock.
+    # The connector's clock.
 
     def supervise(self) -> None:
         """Kill the processes whose tasks are overdue, and end the deliveries that Celery will not report."""

@@ -1,7 +1,7 @@
-"""The relay program. Its arguments are the ID of Celery's main process and the descriptor of the *door*.
+"""The connector program. Its arguments are the ID of Celery's main process and the descriptor of the *door*.
 
-The door is a socket over which Celery passes one end of each new link. The relay finds the cluster in its environment,
-as a `Client` does. It exits when Celery has closed the door or has died, and its sessions have ended.
+The door is a socket over which Celery passes one end of each new link. The connector finds the cluster in its
+environment, as a `Client` does. It exits when Celery has closed the door or has died, and its sessions have ended.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from contextlib import suppress
 from functools import partial
 
 from quorate.cluster.celery_apps.consumer import links
+from quorate.cluster.celery_apps.consumer.celery_executor import CeleryExecutor
 from quorate.cluster.celery_apps.consumer.links import Link
-from quorate.cluster.celery_apps.consumer.relay_session import CeleryExecutor
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.broadcasts import Broadcasts, Listener
 from quorate.cluster.values.broadcasts import Broadcast
@@ -30,7 +30,7 @@ from quorate.cluster.worker.worker import Worker
 from quorate.executor import ExecutorError
 from quorate.executor.internal_api import Access, NodeList
 
-TICK_S = 0.2  # how often the relay looks at its parent and at overdue tasks
+TICK_S = 0.2  # how often the connector looks at its parent and at overdue tasks
 STARTING_TICK_S = 0.02
 RECEIVE_S = 60.0
 RETRY_S = 0.5  # after no node has answered a listener
@@ -43,13 +43,15 @@ _log = logging.getLogger(__name__)
 
 
 class Session(logging.Handler):
-    """One run of Celery's consumer. It also passes the relay's log to Celery's."""
+    """One run of Celery's consumer. It also passes the connector's log to Celery's."""
 
     def __init__(self, celery_pid: int, link: Link, start: links.Start) -> None:
         super().__init__()
         self.has_ended = False
         self._link = link
-        self._unsent: queue.SimpleQueue[links.FromRelay] = queue.SimpleQueue()  # Celery may not read for a long time
+        self._unsent: queue.SimpleQueue[links.FromConnector] = (
+            queue.SimpleQueue()
+        )  # Celery may not read for a long time
         self._is_leaving = threading.Event()
         addresses, access = api_access("", "", "", "")
         nodes = NodeList(",".join(addresses), access or Access(), insecure=True, spread=False)  # as for publishing
@@ -66,7 +68,7 @@ class Session(logging.Handler):
         self.executor = CeleryExecutor(celery_pid, self._unsent.put, **callbacks)
         return self.executor
 
-    def receive(self, message: links.ToRelay) -> None:
+    def receive(self, message: links.ToConnector) -> None:
         self.executor.receive(message)
         if isinstance(message, links.Leave | links.Close):
             self._is_leaving.set()
@@ -135,7 +137,7 @@ class Publisher:
             return taken
 
 
-class Relay:
+class Connector:
     """Serves each link in a thread of its own."""
 
     def __init__(self, celery_pid: int, door: socket.socket) -> None:
@@ -250,7 +252,7 @@ def main(celery_pid: int, door: int) -> None:
     logging.root.setLevel(logging.INFO)
     door_end = socket.socket(fileno=door)
     door_end.settimeout(None)
-    Relay(celery_pid, door_end).run()
+    Connector(celery_pid, door_end).run()
     os._exit(0)  # its threads may be waiting in gRPC
 
 
