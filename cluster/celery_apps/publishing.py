@@ -65,13 +65,15 @@ def publish(broker: Broker, queues: list[str], message: Message, timeout_s: floa
             continue
         task = replace(task_of(queue, message, priority), key=keys.get(queue, 0))
         try:
-            keys[queue] = (handle := client.submit_call(task)).key
-            if not handle.is_new and not client.find_alias(task.alias):
-                # The duplicate has a Celery ID of its own, for which a caller or a chord may wait.
-                client.submit_call(task_of(queue, as_duplicate(message), priority))
+            handle = client.submit_call(task)
         except Unavailable as error:
-            properties[KEYS] = {queue: error.key, **keys}
+            properties[KEYS] = keys | {queue: task.key or error.key}
             raise
+        if handle.is_new:
+            keys[queue] = handle.key
+        elif not client.find_alias(task.alias):
+            # The duplicate has a Celery ID of its own, for which a caller or a chord may wait.
+            client.submit_call(task_of(queue, as_duplicate(message), priority))
 
 
 def _keeps_position(broker: Broker) -> Callable[[str, Message], bool]:
