@@ -58,7 +58,7 @@ class Started(_Message, frozen=True):
 
 
 class Retried(_Message, frozen=True):
-    """From the task's own process: whatever its outcome, this is its next attempt. `Ready` confirms it."""
+    """Sets the next attempt of a task, whatever its outcome. Its own process sends this, and waits for `Ready`."""
 
     tag: int
     fault: Fault
@@ -178,7 +178,8 @@ class Link:
 
 def readable(links: Iterable[Link], timeout_s: float | None) -> list[Link]:
     """Wait until some of the links have data, and return those. Under gevent, only the calling greenlet waits."""
-    with selectors.DefaultSelector() as selector:
+    # The default, epoll, would need five system calls. eventlet removes poll.
+    with getattr(selectors, "PollSelector", selectors.SelectSelector)() as selector:
         for link in links:
             selector.register(link.fileno(), selectors.EVENT_READ, link)
         return [key.data for key, _ in selector.select(timeout_s)]
