@@ -24,7 +24,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "cost": 300,
     "ordinary": 600,
     "steady": 900,
-    "celery_app": 900,
+    "celery_app": 1200,
     "scale": 600,
     "page": 300,
     "latency": 300,

@@ -1,4 +1,4 @@
-"""Measure one Celery task under Celery's worker with Redis, and on Quorate.
+"""Measure one Celery task with Redis as its broker, and with Quorate under Celery's worker and `--celery-app`.
 
 Usage: `python -m bench.celery_app [--json] [--quick]`
 
@@ -16,6 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
@@ -28,8 +29,21 @@ from bench.peers.python_peers import ROOT, running_worker
 from bench.steady import at_rate
 from quorate.cluster.local.dev_broker import DevBroker
 
+
+class System(NamedTuple):
+    """Without nodes, Redis is the broker. Without Celery's workers, the nodes have `--celery-app`."""
+
+    nodes: int
+    has_celery_workers: bool
+
+
 APP, RATE, PUBLISHES = "bench.peers.celery_ordinary", 50, 300
-NODES = {"celery": 0, "one_node": 1, "three_nodes": 3}
+SYSTEMS = {
+    "celery": System(0, True),
+    "celery_worker": System(3, True),
+    "one_node": System(1, False),
+    "three_nodes": System(3, False),
+}
 ACKS = {"default": "", "acks_late": "1"}
 FIELDS = ("cpu_ms", "start_p50_ms", "start_p99_ms", "publish_ms")
 PUBLISH = f"""
@@ -40,28 +54,33 @@ print(timeit.timeit(lambda: app.submit_steady(time.time(), 0), number={PUBLISHES
 
 
 @contextmanager
-def workers(nodes: int, directory: Path, variables: Mapping[str, str]) -> Iterator[str]:
-    """Run Celery's workers, or this many nodes and their broker. Yield the broker URL."""
+def workers(system: System, directory: Path, variables: Mapping[str, str]) -> Iterator[str]:
+    """Run the system's nodes with their broker, and Celery's workers. Yield the broker URL."""
     with ExitStack() as stack:
-        if not nodes:
-            for number in range(3):
-                command = [sys.executable, "-m", *PEER_WORKERS["celery"].format(number=number).split()]
-                stack.enter_context(running_worker(command, {**os.environ, **variables}, directory / "log"))
-            yield variables["BENCH_BROKER"]
-            return
-        stack.callback((broker := DevBroker(directory / "broker")).stop)
-        environment = {**variables, "CELERY_BROKER_URL": "quorate://"}
-        cluster = running_cluster(
-            directory / "nodes", (), broker.start(), nodes=nodes, celery_app=APP, environment=environment
-        )
-        yield "quorate://" + ",".join(node["api"] for node in stack.enter_context(cluster).nodes)
+        url = variables["BENCH_BROKER"]
+        if system.nodes:
+            stack.callback((broker := DevBroker(directory / "broker")).stop)
+            cluster = running_cluster(
+                directory / "nodes",
+                (),
+                broker.start(),
+                nodes=system.nodes,
+                celery_app="" if system.has_celery_workers else APP,
+                environment={**variables, "CELERY_BROKER_URL": "quorate://"},
+            )
+            url = "quorate://" + ",".join(node["api"] for node in stack.enter_context(cluster).nodes)
+        for number in range(3 * system.has_celery_workers):
+            command = [sys.executable, "-m", *PEER_WORKERS["celery"].format(number=number).split()]
+            environ = {**os.environ, **variables, "CELERY_BROKER_URL": url}
+            stack.enter_context(running_worker(command, environ, directory / "log"))
+        yield url
 
 
-def measure(nodes: int, acks_late: str, directory: Path) -> Figures:
+def measure(system: System, acks_late: str, directory: Path) -> Figures:
     (counts := directory / "counts").mkdir(parents=True)
     with Redis(directory) as redis:
         variables = {"BENCH_BROKER": redis, "BENCH_COUNTS": str(counts), "BENCH_ACKS_LATE": acks_late}
-        with workers(nodes, directory, variables | {"PYTHONPATH": str(ROOT)}) as url:
+        with workers(system, directory, variables | {"PYTHONPATH": str(ROOT)}) as url:
             environ = os.environ | variables | {"CELERY_BROKER_URL": url}
 
             def python(arguments: Sequence[object]) -> bytes:
@@ -82,10 +101,10 @@ def main() -> None:
     try:
         for number in range(rounds):
             for acks, acks_late in ACKS.items():
-                for system, nodes in NODES.items():
-                    found = measure(nodes, acks_late, directory / f"{number}-{acks}-{system}")
+                for name, system in SYSTEMS.items():
+                    found = measure(system, acks_late, directory / f"{number}-{acks}-{name}")
                     for field in FIELDS:
-                        values[f"{system}_{acks}_{field}"].append(found[field])
+                        values[f"{name}_{acks}_{field}"].append(found[field])
     finally:
         shutil.rmtree(directory, ignore_errors=True)
     print_report(

@@ -15,7 +15,7 @@ from quorate import TaskState
 from tests.integration.celery_worker.bakery_cluster import outcome, running
 from tests.waiting import WITHIN_S, until
 
-pytestmark = pytest.mark.timeout(240)
+pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")
