@@ -18,11 +18,12 @@ from kombu.matcher import match
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.inspection import INSPECTIONS, Inspection, celery_workers, message_of
-from quorate.cluster.celery_apps.messages import ENDED, REVOCATION, handler_of, split_handler
+from quorate.cluster.celery_apps.messages import REVOCATION, handler_of, split_handler
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.client.submitting.submit_errors import accepted
 from quorate.cluster.values.broadcasts import Broadcast
+from quorate.cluster.values.celery_endings import ENDED
 from quorate.cluster.values.celery_revocations import id_revocation, revocations_of, stamp_revocations
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import NewTask, TaskState

@@ -9,8 +9,9 @@ from celery.utils.time import rate
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.endings import TaskCheck, report_ending
-from quorate.cluster.celery_apps.messages import ENDED, OPTIONS, REVOCATION, Packed, handler_of, unpack
+from quorate.cluster.celery_apps.messages import OPTIONS, REVOCATION, Packed, handler_of, unpack
 from quorate.cluster.celery_apps.task_runs import QueuedTask, TaskRun
+from quorate.cluster.values.celery_endings import ENDED
 from quorate.cluster.values.task import CELERY_MESSAGE
 from quorate.executor import Context, Guarantee, HandlerError, Limit, Retry, TaskDied, checks, handler
 from quorate.executor.internal_api import DEATHS, SHARED_VERSION, WORKER_CONCURRENCY, as_check, load_check

@@ -13,8 +13,9 @@ from celery.app import trace
 from celery.exceptions import Terminated, WorkerLostError
 
 from quorate.cluster.celery_apps.messages import Message, Packed, unpack
-from quorate.cluster.celery_apps.task_runs import RECORDED, QueuedTask
+from quorate.cluster.celery_apps.task_runs import QueuedTask
 from quorate.cluster.celery_apps.time_limits import was_killed_by_limit
+from quorate.cluster.values.celery_endings import RECORDED
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Answer, CheckResult, Context, checks
 from quorate.executor.internal_api import ask

@@ -25,7 +25,6 @@ Packed = list[Any]  # a message's JSON text without its body, and the body
 OPTIONS = "quorate"  # the option of a Celery task, or of one call, that holds Quorate's own options
 IS_DUPLICATE = "quorate_is_duplicate"  # the property of a message that only tells Celery that its ID will not run
 QUEUE = "quorate_queue"  # the property in which `celery worker` finds the queue of a message
-ENDED = "celery.ended"  # on each queue, the handler that tells Celery of a task that has ended without its knowledge
 REVOCATION = "celery.revocation"  # the handler of the tasks whose idempotency keys record revocations
 
 MESSAGE_BYTES_MAX = PAYLOAD_BYTES_MAX - 20_000  # leaves room for the descriptions, and for the error in `ENDED`

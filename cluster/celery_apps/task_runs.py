@@ -20,6 +20,7 @@ from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.messages import IS_DUPLICATE, OPTIONS, Message, handler_of, inherit_options, task_of
 from quorate.cluster.celery_apps.publishing import intercept
 from quorate.cluster.celery_apps.time_limits import HardTimeLimit, time_limits
+from quorate.cluster.values.celery_endings import RECORDED
 from quorate.cluster.values.celery_revocations import NOT_REVOKED, REVOKED, revocations_of
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.executor import Context, Guarantee, RetryLater
@@ -32,8 +33,6 @@ from quorate.executor.internal_api import (
     logged_alias,
 )
 
-# Starts the error of a dead task whose failure Celery has handled already.
-RECORDED = "FAILURE: "
 REFUSED_PAUSE_S = 1.0  # between calls that the cluster refuses
 
 _log = logging.getLogger(__name__)

@@ -13,7 +13,8 @@ from typing import Any
 from celery import Task
 
 from quorate.cluster.celery_apps.consumer.prefetched import LANE
-from quorate.cluster.celery_apps.messages import ENDED, OPTIONS, REVOCATION, handler_of
+from quorate.cluster.celery_apps.messages import OPTIONS, REVOCATION, handler_of
+from quorate.cluster.values.celery_endings import ENDED
 from quorate.cluster.values.workers.handler_patterns import ANY_TASK
 from quorate.executor import Guarantee, Handler, HandlerError, Retry, TaskDied
 from quorate.executor.internal_api import DEATHS

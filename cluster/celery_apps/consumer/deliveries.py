@@ -22,8 +22,9 @@ from quorate.cluster.celery_apps.consumer.declarations import declarations
 from quorate.cluster.celery_apps.consumer.links import Deliver, Ended, Link
 from quorate.cluster.celery_apps.consumer.requests import FollowedRequest, failure, requeued
 from quorate.cluster.celery_apps.endings import report_ending
-from quorate.cluster.celery_apps.messages import ENDED, IS_DUPLICATE, QUEUE, REVOCATION, Message, split_handler, unpack
-from quorate.cluster.celery_apps.task_runs import RECORDED, QueuedTask
+from quorate.cluster.celery_apps.messages import IS_DUPLICATE, QUEUE, REVOCATION, Message, split_handler, unpack
+from quorate.cluster.celery_apps.task_runs import QueuedTask
+from quorate.cluster.values.celery_endings import ENDED, RECORDED
 from quorate.cluster.values.task import CELERY_MESSAGE
 from quorate.executor import Guarantee, Handler, Status, decode_arguments
 

@@ -22,7 +22,7 @@ from celery.worker import state
 from quorate.cluster.celery_apps.consumer.declarations import has_own_strategy
 from quorate.cluster.celery_apps.consumer.links import Ended, Started
 from quorate.cluster.celery_apps.messages import OPTIONS
-from quorate.cluster.celery_apps.task_runs import RECORDED
+from quorate.cluster.values.celery_endings import RECORDED
 from quorate.executor import Fault, Guarantee, RetryLater, Status
 from quorate.executor.internal_api import TRACEBACK_CHARS_MAX, class_names, utf8_safe
 

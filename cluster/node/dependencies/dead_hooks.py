@@ -18,6 +18,7 @@ from functools import partial
 from typing import Any, NamedTuple, Protocol
 
 from quorate.cluster.node.retries.retry_record import cut, encode_copy
+from quorate.cluster.values.celery_endings import is_needless
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies
 from quorate.cluster.values.formats.envelope import DEPENDENCIES, RECORD_BYTES_MAX, TENANT_ID, TRACE, Envelope
 from quorate.consensus import BindAnswer, ConsensusError
@@ -39,10 +40,10 @@ _TRACEBACK = re.compile(r"\n(  \+ Exception Group )?Traceback \(")
 def hook_envelope(declared: Handler | None, key: int, dead: Envelope, error: str, now_ms: int) -> Envelope | None:
     """Return the task that calls `on_dead(key, args, kwargs, error)` once the task `key` is dead.
 
-    Return None if its handler has `declared` no `on_dead`, or if the dead task ends a chain of `DEPTH_MAX` hooks.
+    Return None if its handler has `declared` no `on_dead` for this error, or after a chain of `DEPTH_MAX` hooks.
     """
     depth = found if type(found := dead.options.get(HOOK_DEPTH)) is int else 0
-    if declared is None or not declared.on_dead or depth >= DEPTH_MAX:
+    if declared is None or not declared.on_dead or depth >= DEPTH_MAX or is_needless(declared.on_dead, error):
         return None
     options = {name: dead.options[name] for name in (TENANT_ID, TRACE) if name in dead.options}
     options[HOOK_DEPTH] = depth + 1
