@@ -18,6 +18,8 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
+import psutil
+
 from bench.harness.measurement import bench_options, figure, print_report
 from bench.harness.node_group import disk_directory
 from bench.harness.running_cluster import running_cluster
@@ -44,7 +46,11 @@ Load = Callable[[float, float], object]  # submits at a rate for some seconds
 
 
 def cpu_s(pids: Sequence[int]) -> float:
-    return sum(sum(process.cpu_times()[:2]) for process in with_descendants(list(pids)))
+    total_s = 0.0
+    for process in with_descendants(list(pids)):
+        with suppress(psutil.NoSuchProcess):  # a pool has just shrunk
+            total_s += sum(process.cpu_times()[:2])
+    return total_s
 
 
 def wakeups(pids: Sequence[int]) -> int:
