@@ -83,19 +83,22 @@ def test_the_prefetch_count_limits_the_unacknowledged_messages(bakery, worker, t
     assert [outcome(each) for each in results] == [worker.name] * 8
 
 
-def test_a_prefetched_task_that_is_revoked_or_cancelled_never_starts(bakery, worker):
+def test_a_prefetched_task_that_is_revoked_or_cancelled_never_starts(bakery, worker, pool):
     name = f"before the revoked {worker.queue}"
     bakery.noted("started", first := worker.send("held", name))
     revoked, cancelled = worker.send("mark", "unwanted"), worker.send("mark", "unwanted")
     keys = [bakery.key_of(revoked), bakery.key_of(cancelled)]
     until(lambda: {one.state for one in bakery.client.statuses(keys)} == {TaskState.RUNNING}, "both are prefetched")
-    revoked.revoke()
+    can_reply = pool != "solo"  # which reads its commands between two tasks
+    bakery.app.control.revoke(revoked.id, destination=[worker.name], reply=can_reply, timeout=WITHIN_S)
     bakery.client.cancel(keys[1:])
-    worker.send("mark", "behind them")
+    if pool in ("prefork", "threads"):
+        assert bakery.state_of(cancelled) is TaskState.CANCELLED  # without waiting for a free slot
     bakery.release(name)
     assert outcome(first) == worker.name
     assert isinstance(outcome(revoked), TaskRevokedError)
-    assert (bakery.state_of(revoked), bakery.notes("unwanted", revoked)) == (TaskState.CANCELLED, [])
+    assert [bakery.state_of(each) for each in (revoked, cancelled)] == [TaskState.CANCELLED] * 2
+    assert bakery.notes("unwanted") == []
 
 
 def test_the_worker_answers_commands_itself(bakery, worker):
