@@ -58,6 +58,7 @@ def install_everything(kube, definitions):
         "networkpolicy",
         "cronjob",
     }
+    release += " --set workers.celery=null"  # that group needs the worker's token, which a later upgrade is to add
     kube.run(f"helm install {release}")
     assert "could cost the quorum" in kube.run(f"helm upgrade {release} --set voters.count=3", is_refused=True)
     kube.run(f"helm upgrade {release} --set voters.count=3,voters.shrink=true")
