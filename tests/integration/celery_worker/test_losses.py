@@ -35,7 +35,8 @@ def test_tasks_and_commands_survive_the_death_of_the_workers_node(bakery):
     with bakery.worker("-c", "2") as worker:
         results = [worker.send(task, "moved") for task in ("held", "held_late")]
         bakery.noted("started", *results)
-        bakery.local.kill(host := until(worker.view).node)
+        host = until(lambda: (view := worker.view()) and view.node, "its host is listed")
+        bakery.local.kill(host)
         until(lambda: worker.view().node not in ("", host), "the worker has moved")
         until(lambda: bakery.app.control.ping([worker.name]), "the worker answers")
         bakery.release("moved")
