@@ -327,10 +327,11 @@ def test_a_slow_reader_fills_a_bounded_queue_without_losing_messages(loop: Loop)
 
 
 def test_a_flood_of_silent_connections_is_bounded_and_does_not_affect_links(loop: Loop) -> None:
-    # Given: a slow clock, so that no deadline helps
+    # Given: slow clocks, so that no deadline helps. With only one, its node's pings would be too rare for the other.
     lesser, greater = ordered_addresses()
-    loop.add(lesser, SocketLinks(lesser, cluster=CLUSTER, clock=lambda: time.monotonic() / 20))
-    loop.add(greater, SocketLinks(greater, cluster=CLUSTER)).dial(lesser)
+    for node in (lesser, greater):
+        loop.add(node, SocketLinks(node, cluster=CLUSTER, clock=lambda: time.monotonic() / 20))
+    loop.nodes[greater].dial(lesser)
     loop.until(lambda: loop.events[lesser] and loop.events[greater])
     host, _, port = lesser.rpartition(":")
     strangers: list[socket.socket] = []
@@ -338,7 +339,7 @@ def test_a_flood_of_silent_connections_is_bounded_and_does_not_affect_links(loop
     for _ in range(5 * UNIDENTIFIED_MAX):
         stranger = socket.create_connection((host, int(port)), 5)
         stranger.setblocking(False)
-        stranger.send(os.urandom(3))
+        stranger.send(bytes(3))  # less than a frame's header
         strangers.append(stranger)
         loop.turn(0.0)
     # Then
