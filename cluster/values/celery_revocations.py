@@ -63,10 +63,17 @@ def _with_verdict(task: Task, exists: Callable[[str], object]) -> Task:
     return task._replace(metadata=REVOKED if is_revoked else NOT_REVOKED)
 
 
-def is_first_publish(handler: str, arguments: bytes) -> bool:
-    """Return whether a task has a Celery message that is not a retry, so that its Celery ID is probably new."""
+def may_gather_alias(handler: str, arguments: bytes) -> bool:
+    """Return whether a task has a Celery message whose ID may reach the ledger after its submit has returned.
+
+    A retry must replace its predecessor whatever the clocks say. The record of a `unique` call may be that of a
+    duplicate, whose ID must not name the task.
+    """
+    if "@" not in handler:
+        return False
     try:
-        return "@" in handler and not _without_body(arguments)["headers"].get("retries")
+        message = _without_body(arguments)
+        return not (message["headers"].get("retries") or (message["properties"].get("quorate") or {}).get("unique"))
     except _MALFORMED:
         return False
 

@@ -14,7 +14,6 @@ from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
-from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.workers.loan_router import LoanRouter
 from quorate.cluster.values.timings import Timings
 from quorate.consensus import operations
@@ -85,7 +84,6 @@ class Node(FlowSite):
             "limits": limits,
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT, routing=()),
             "others": others,
-            "aliases": AliasTable(),
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
         tables = {"cancels": self.keys.cancels, "orders": self.keys.orders, "permits": self.keys.permits}

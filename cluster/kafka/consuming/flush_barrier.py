@@ -21,34 +21,24 @@ from functools import partial
 
 
 class FlushBarrier:
-    """Tracks the ledger's flushes. Any thread may call these methods.
+    """Tracks the ledger's flushes. Any thread may call these methods. `start` starts a flush."""
 
-    Args:
-        start: The function that starts a flush. Pass None if every mark is on disk before it is acknowledged, so that
-            no caller has to wait.
-    """
-
-    def __init__(self, start: Callable[[], Future[None]] | None) -> None:
+    def __init__(self, start: Callable[[], Future[None]]) -> None:
         self._start = start
         self._lock = threading.Lock()
         self._started = 0  # the number of the latest flush that was started
         self._succeeded = 0  # the number of the latest flush that succeeded
         self._is_running = False
 
-    def ticket(self) -> int:
-        """Return a ticket for all tasks that have finished so far, and start its flush unless another is running."""
-        return 0 if self._start is None else self._start_flush()
-
     def is_over(self, ticket: int) -> bool:
         """Return whether the ticket's flush has succeeded. If not, start a flush unless one is running."""
         if ticket <= self._succeeded:
             return True
-        self._start_flush()
+        self.ticket()
         return False
 
-    def _start_flush(self) -> int:
-        """Start a flush unless one is running, and return the ticket that covers the caller."""
-        assert self._start is not None
+    def ticket(self) -> int:
+        """Return a ticket for all tasks that have finished so far, and start its flush unless another is running."""
         with self._lock:
             if self._is_running:  # it may have started too early for this caller
                 return self._started + 1

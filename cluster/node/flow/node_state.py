@@ -27,7 +27,6 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
-from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
@@ -59,7 +58,6 @@ class FlowContext(Protocol):
         others: The latest status of the other nodes, and the handlers that they have.
         cancels: The pending cancellations.
         orders: The order of tasks that share an order key.
-        aliases: The tasks' aliases.
         permits: The usage of the named limits.
         failed: Called with the exception if a thread dies.
     """
@@ -72,7 +70,6 @@ class FlowContext(Protocol):
     others: OtherNodes
     cancels: CancelsTable
     orders: OrderTable
-    aliases: AliasTable
     permits: PermitsTable
 
     @property

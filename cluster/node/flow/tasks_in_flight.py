@@ -97,7 +97,6 @@ class TasksInFlight:
             history_buffer,
             wake=wake,
             lane_of=self.state.lane,
-            gathers_aliases=lambda: not context.aliases.changes.is_unused,
         )
         self.settled = self._driver.settled
         self.gathering = Gathering(self.life.record)

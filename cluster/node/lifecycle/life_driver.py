@@ -65,9 +65,8 @@ from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.retries.failure_batches import FailureBatches, Failures
 from quorate.cluster.node.retries.failure_log import FailureLog
 from quorate.cluster.node.retries.retry_record import RetryPlanner, encode_copy
-from quorate.cluster.node.submitting.aliases import AliasRow, Change, change_commands
 from quorate.cluster.values.formats.dead_record import ORDERED_PARTITION, encode_dead
-from quorate.cluster.values.formats.envelope import Envelope, alias_of, decode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
@@ -98,7 +97,6 @@ class LifeDriver:
         history_buffer: Records runs in the run history.
         wake: Wakes the flow thread when the ledger has answered.
         lane_of: Returns the lane in which a queue's tasks would run now.
-        gathers_aliases: Returns whether the voters have started to gather aliases.
     """
 
     def __init__(
@@ -112,11 +110,9 @@ class LifeDriver:
         *,
         wake: Callable[[], None],
         lane_of: Callable[[QueueId], str] = attrgetter("lane"),
-        gathers_aliases: Callable[[], bool],
     ) -> None:
         self._hook_keys = HookKeys(ledger, wake)
         self._lane_of = lane_of
-        self._gathers_aliases = gathers_aliases
         self._prefix = retrying.prefix
         self._ledger = ledger
         self._executor = executor
@@ -387,7 +383,6 @@ class LifeDriver:
                 self._history_buffer.record(
                     key, envelope, RunState(instruction.outcome), attempt=attempt, error=instruction.reason
                 )
-                self._offer_alias(key, envelope, now_ms)
                 topic = dead_topic(self._prefix)
                 value = dead_record(instruction, record, envelope, self._retry_planner, now_ms)
                 partition = ORDERED_PARTITION if envelope.order else None
@@ -399,12 +394,6 @@ class LifeDriver:
             case _:
                 assert_never(instruction)
         self._unstored.add(topic, partition, key, value)
-
-    def _offer_alias(self, key: int, envelope: Envelope, now_ms: int) -> None:
-        """Offer the alias of a dead Celery task, in case the node that had gathered it has died."""
-        if "@" in envelope.handler and (alias := alias_of(envelope.options)) and self._gathers_aliases():
-            row = AliasRow(alias, key, max(1, min(envelope.submitted_ms, now_ms)))
-            self._ledger.command_future(*change_commands(Change.OFFER, [row]))
 
     def _hook_record(self, hook: Envelope, tenant: str) -> bytes:
         queue = QueueId(hook.handler, tenant=tenant, dependent=True)

@@ -33,7 +33,8 @@ class KafkaParts:
 
         # If the ledger is flushed only periodically, an offset commit must wait until its tasks' outcomes are on disk.
         flushes_periodically = SyncMode(settings.sync) is SyncMode.INTERVAL
-        self.flushes = FlushBarrier(partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None)
+        to_disk = partial(ledger.flush_future, timeout_s=FLUSH_S) if flushes_periodically else None
+        self.flushes = FlushBarrier(partial(core.alias_repair.flush, to_disk))
 
         self.upgrade = Upgrade(ledger, core.version, core.failed)
 

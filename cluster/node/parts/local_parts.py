@@ -21,6 +21,7 @@ from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.submitting.alias_repair import AliasRepair
 from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
 from quorate.cluster.node.workers.loan_router import LoanRouter
@@ -116,6 +117,7 @@ class LocalParts:
         self.directory = self.others.directory
         self.broadcasts = BroadcastRelay(self.ledger, failed)
         self.router = LoanRouter(settings.listen, self.ledger, self.inbox)
+        self.alias_repair = AliasRepair(self.ledger, self.aliases, self.router, failed)
         self.links: Links = self.router
         self.has_worker = self.router.has_worker
         self.workers = HostedWorkers(self, self.catalog)

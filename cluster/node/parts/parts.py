@@ -66,6 +66,7 @@ class Parts:
         self._services: dict[Service, Start] = {
             kafka.watch: Start.WITH_NODE,
             self.api.aliases: Start.WITH_NODE,
+            core.alias_repair: Start.SEPARATELY,
             running.results: Start.TOPICS_OWNED,
             background.topic_chores: Start.TOPICS_OWNED,
             running.scanner: Start.CAUGHT_UP,

@@ -33,7 +33,7 @@ class RunningParts:
         self.scanner = LogScanner(
             settings.kafka_access,
             settings.prefix,
-            core.router,
+            core.alias_repair,
             kafka.flushes,
             producer=kafka.durable,
             failed=core.failed,

@@ -2,9 +2,7 @@
 
 A submit normally waits until its alias is in the ledger. That would be much of the cost of a Celery task, so a voter
 *gathers* the aliases of Celery tasks, and offers them to the ledger together. A lookup therefore first asks the voters
-whether they have gathered the alias.
-
-A voter that dies loses the aliases that it has gathered. If such a task is dead-lettered, its alias is offered again.
+whether they have gathered the alias. If a voter dies before it has stored them, `alias_repair.py` does.
 """
 
 from __future__ import annotations
@@ -140,7 +138,8 @@ class AliasKeeper:
             if self._thread.stopping.is_set() or len(self._gathered) + len(rows) > GATHERED_MAX:
                 return False
             for row in rows:
-                self._gathered[row.alias] = to_offer(row, self._known(row.alias))
+                if (known := self._known(row.alias)).key != row.key:
+                    self._gathered[row.alias] = to_offer(row, known)
         self._thread.start()
         return True
 

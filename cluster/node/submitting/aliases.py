@@ -108,6 +108,11 @@ class AliasTable:
         key, due_ms, *_ = self._tasks.get(alias) or (0, 0)
         return AliasRow(alias, key, due_ms)
 
+    def lacks(self, row: AliasRow) -> bool:
+        """Return whether the row's alias names neither its task nor a later one."""
+        stored = self.row_of(row.alias)
+        return stored.key != row.key and stored.due_ms < row.due_ms
+
     def apply(self, command: list[Any], context: Context) -> None:
         for row in _rows(command[1:]):
             self._put(row, context)

@@ -32,7 +32,7 @@ from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.node.submitting.late_keys import record_late_keys
 from quorate.cluster.node.submitting.routes import Route, Routes
-from quorate.cluster.values.celery_revocations import is_first_publish
+from quorate.cluster.values.celery_revocations import may_gather_alias
 from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_key
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
@@ -202,8 +202,7 @@ class Submits:
 
         A duplicate of another task was not stored, so its alias names nothing.
 
-        Only Celery's aliases are gathered, and not all of them. A retry must replace its predecessor whatever the
-        clocks say. A delayed task must not lose its alias, without which its revocation could expire before it is due.
+        A delayed task's alias is never gathered, because it could not be repaired until the task is due.
         """
         rows = {
             index: AliasRow(task.alias, answer.key, times_of(task, now_ms)[0] or int(now_ms))
@@ -211,7 +210,7 @@ class Submits:
             if task.alias and answer.error is None and not (task.unique and answer.was_bound)
         }
         may_gather = all(
-            row.due_ms <= now_ms and is_first_publish(tasks[index].handler, tasks[index].arguments)
+            row.due_ms <= now_ms and may_gather_alias(tasks[index].handler, tasks[index].arguments)
             for index, row in rows.items()
         )
         if self._aliases and (why := self._aliases.assign(list(rows.values()), deadline, may_gather=may_gather)):

@@ -28,7 +28,6 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
-from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.workers.adoption import AdoptedRun
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
@@ -90,7 +89,6 @@ class _AgentContext:
     others: OtherNodes
     cancels: CancelsTable
     orders: OrderTable
-    aliases: AliasTable
     permits: PermitsTable
     failed: Failed
 
@@ -132,7 +130,6 @@ class Agent:
             others=node.others,
             cancels=node.cancels,
             orders=node.orders,
-            aliases=node.aliases,
             permits=node.permits,
             failed=self._failed,
         )

@@ -23,6 +23,11 @@ def fails(args, kwargs, *, celery_message):
     raise ValueError("always")
 
 
+@handler(name="gathered.succeeds@celery")
+def succeeds(args, kwargs, *, celery_message):
+    pass
+
+
 def publish(client, task_id, task="gathered.waits", **options):
     message = {"body": b"", "headers": {"task": task, "id": task_id, **options.pop("headers", {})}, "properties": {}}
     return client.submit_call(replace(task_of("celery", message), **options)).key
@@ -69,20 +74,22 @@ def test_any_node_finds_the_task_that_any_node_has_accepted_last(cluster):
             assert [client.find_alias(task_id) for client in (third, first, second)] == [key] * 3
 
 
-def test_a_publish_needs_no_quorum_and_a_dead_task_regains_the_alias_that_its_node_has_lost(cluster):
+def test_a_publish_needs_no_quorum_and_its_alias_survives_the_death_of_its_node(cluster):
     first = cluster.connect(cluster.apis[0])
-    [key] = first.reserve(1)
-    first.find_alias("first")  # its replica now knows the key
+    keys = dict(zip(("fails", "succeeds", "waits"), first.reserve(3), strict=True))
+    first.find_alias("first")  # its replica now knows the keys
     for name in ("node2", "node3"):
         cluster.kill(name)
-    assert publish(first, "lost", "gathered.fails", key=key) == key
+    for task, key in keys.items():
+        assert publish(first, task, f"gathered.{task}", key=key) == key
     cluster.kill("node1")
     for name in ("node2", "node3"):
         cluster.start_node(name)
     others = cluster.connect(",".join(cluster.apis[1:]))
     until(lambda: responds(others), "the other nodes respond")
-    others.wait([key], 2 * WITHIN_S)
-    assert (others.status(key).state, others.find_alias("lost")) == (TaskState.DEAD, key)
+    others.wait([keys["fails"], keys["succeeds"]], 2 * WITHIN_S)
+    assert [others.status(key).state for key in keys.values()] == [TaskState.DEAD, TaskState.DONE, TaskState.WAITING]
+    until(lambda: {task: others.find_alias(task) for task in keys} == keys, "the aliases are restored")
 
 
 def test_a_discard_releases_the_alias_and_a_shutdown_stores_the_gathered_ones(clusters):
@@ -90,8 +97,8 @@ def test_a_discard_releases_the_alias_and_a_shutdown_stores_the_gathered_ones(cl
     until_gathering(cluster)
     dead = publish(cluster.client, "discarded", "gathered.fails")
     cluster.client.wait([dead], WITHIN_S)
+    until(lambda: cluster.client.nodes()[0].counters["aliases"] == 2, "both aliases are stored")
     list(cluster.client.settle_dead("discard", DeadFilter(keys=(dead,))))
-    assert cluster.client.nodes()[0].counters["aliases"] == 2
     last = publish(cluster.client, "last")
     cluster.down()
     stored = stored_aliases(cluster)

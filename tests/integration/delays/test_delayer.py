@@ -34,6 +34,7 @@ from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
 from quorate.cluster.values.log.topics import DUE, PARTITIONS, all_topics, delay_group, delay_topic, tasks_topic
 from quorate.consensus import KeyService
+from tests.integration.dispatch.scanned_log import flushed
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
@@ -91,7 +92,7 @@ class DelayerHarness:
             labels=SimpleNamespace(lane_for=lambda handler, kind: handler),
             failed=self.failures.put,
         )
-        one = Delayer(context, self.producer, self.inbox, flushes=FlushBarrier(None), wall_s=self.clock)
+        one = Delayer(context, self.producer, self.inbox, flushes=FlushBarrier(flushed), wall_s=self.clock)
         one.start()
         self._ended.callback(one.stop)
         one.assign(grants(is_clean=is_clean))

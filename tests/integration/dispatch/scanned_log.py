@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable
+from concurrent.futures import Future
 from contextlib import closing
 from typing import Any, TypeVar
 from unittest.mock import patch
@@ -48,6 +49,12 @@ def commit(kafka: str, group: str, part: TopicPartition) -> None:
         consumer.commit(offsets=[part], asynchronous=False)
 
 
+def flushed() -> Future[None]:
+    """Return a flush that has already succeeded."""
+    (future := Future[None]()).set_result(None)
+    return future
+
+
 class ScannedLog:
     """The inbox of a running scanner. It is a context manager that stops the scanner."""
 
@@ -57,7 +64,7 @@ class ScannedLog:
         self.refusals = threading.Semaphore(0)
         self._failures: list[BaseException] = []
         self._producer = TaskProducer(kafka, acks="all", name="test")
-        flushes = flushes or FlushBarrier(None)
+        flushes = flushes or FlushBarrier(flushed)
         self.scanner = LogScanner(
             kafka, prefix, self, flushes, producer=self._producer, failed=self._failures.append, **options
         )

@@ -19,6 +19,7 @@ from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.writing.producer import Answer, TaskProducer
 from quorate.cluster.values.log.log_events import LogEvent, Progress, Scanned
 from quorate.cluster.values.log.ownership import Grant
+from tests.integration.dispatch.scanned_log import flushed
 from tests.mock_kafka import FETCH, OFFSET_COMMIT, PRODUCE, MockKafka
 from tests.waiting import until
 
@@ -88,7 +89,7 @@ def test_a_refused_commit_is_repeated_until_kafka_has_it(
     producer = TaskProducer(broker.address, acks="all", name="test")
     assert set(producer.produce_many([("q.tasks", b"12345678", b"x")] * 10, timeout_s=WITHIN_S)) == {None}
     inbox, failures = Inbox(), queue.SimpleQueue[BaseException]()
-    scanner = LogScanner(broker.address, "q", inbox, FlushBarrier(None), producer=producer, failed=failures.put)
+    scanner = LogScanner(broker.address, "q", inbox, FlushBarrier(flushed), producer=producer, failed=failures.put)
     with ExitStack() as ended:
         ended.callback(producer.stop)
         scanner.start()

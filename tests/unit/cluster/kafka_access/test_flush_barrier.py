@@ -56,8 +56,3 @@ def test_a_flush_that_ends_at_once_is_over_at_once() -> None:
 
     flushes = FlushBarrier(flush)
     assert flushes.is_over(flushes.ticket())
-
-
-def test_where_each_mark_is_flushed_there_is_nothing_to_wait_for() -> None:
-    flushes = FlushBarrier(None)
-    assert flushes.is_over(flushes.ticket())
