@@ -21,6 +21,7 @@ from quorate.cluster.local.free_ports import free_ports
 from quorate.consensus import make_authority, make_node_certificate
 from quorate.consensus.transport.authority import make_worker_certificate
 from tests import commands
+from tests.integration.celery_worker.bakery_cluster import APP, ROOT
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
@@ -29,6 +30,8 @@ WITHIN_S = 40.0
 HANDLERS = "tests.integration.failed_tasks.settled_handlers,tests.integration.runners.parent_handlers"
 SHOP, BOSS, VIEWER = "shop-0123456789abcdef", "boss-0123456789abcdef", "view-0123456789abcdef"
 TOKENS = f"\ufeff# who may what\r\nsubmit shop {SHOP}\r\n\r\nOperate boss {BOSS}\r\nread viewer {VIEWER}\r\n"
+OVEN = "oven-0123456789abcdef"
+TOKENS += f"worker oven {OVEN}\r\n"
 
 
 class Guarded(NamedTuple):
@@ -140,6 +143,25 @@ def test_without_tokens_a_client_certificate_authenticates(node: Guarded) -> Non
         nobody.status(1)
     with node.browser() as local:
         assert local.get("/list/limits").json()["paused"] == []
+
+
+@pytest.mark.parametrize("node", ["", "certificates"], ids=["token", "certificate"], indirect=True)
+def test_celerys_worker_and_commands_connect_with_tls(node: Guarded) -> None:
+    (notes := node.folder / "notes").touch()
+    env = os.environ | {"CELERY_BROKER_URL": f"quorate://{node.api}", "QUORATE_CA": str(node.ca)}
+    env |= {"BAKERY_NOTES": str(notes), "BAKERY_WORKER": "secured", "BAKERY_PUBLISHES": "celery"}
+    if (node.folder / "tokens").exists():
+        env["QUORATE_TOKEN"] = OVEN
+    else:
+        env["QUORATE_CERTIFICATE"] = str(make_worker_certificate(node.folder, "oven").certificate)
+    celery = [sys.executable, "-m", "celery", "-A", APP]
+    with subprocess.Popen([*celery, "worker", "-P", "solo"], env=env, cwd=ROOT) as worker:
+        try:
+            until(lambda: "from the main process" in notes.read_text(), "it runs the task that it has published")
+            subprocess.run([*celery, "control", "shutdown"], env=env, cwd=ROOT, check=False)  # it has no reply
+            assert worker.wait(WITHIN_S) == 0
+        finally:
+            worker.kill()
 
 
 @pytest.mark.parametrize("node", ["certificates"], indirect=True)
