@@ -36,7 +36,7 @@ ALTERNATIVES = {
     "cancel_consumer": "use `quorate pause handler:TASK@QUEUE`",
     "add_consumer": "start a node or a worker with --celery-queues",
     "pool_restart": "use `quorate handlers reload`",
-    "shutdown": "use `quorate drain`, or send the node SIGTERM",
+    "shutdown": "use `quorate member drain`, or send the node SIGTERM",
     **dict.fromkeys(("pool_grow", "pool_shrink", "autoscale"), "use `quorate limit set` to cap concurrency"),
     "revoked": "use `quorate status ID`",
 }
