@@ -21,7 +21,8 @@ from quorate.executor.errors import FrameError
 from quorate.executor.running.ipc.descriptors import receive, send
 
 COMMAND = (sys.executable, "-P", "-m", "quorate.executor.running.worker_process.fork_server")
-CLOSE_S = 3.0  # the fork server gives its children one second to exit
+CLOSE_S = 13.0  # the fork server gives its workers one second to exit, and then its preloaders ten
+KILLED_S = 3.0
 
 
 # A message from the fork server, and the descriptors that came with it. The messages are:
@@ -100,4 +101,4 @@ class ForkServerClient:
         if self._process.poll() is None:
             self._process.kill()
             with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(CLOSE_S)
+                self._process.wait(KILLED_S)

@@ -46,7 +46,7 @@ from quorate.executor.running.worker_process import preloader
 from quorate.executor.running.worker_process.main import main as run_worker
 from quorate.executor.running.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 from quorate.executor.running.worker_process.orphans import kill_orphans, mark_worker, reap_orphans
-from quorate.executor.running.worker_process.preloaders import Preloaders
+from quorate.executor.running.worker_process.preloaders import EXIT_S, Preloaders
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
 LEASE_CHECK_S = 0.25  # a lease counts as expired one second early, and this interval must be far shorter
@@ -110,10 +110,11 @@ class ForkServer:
         self._poll.unregister(self._node_fd)
         self._poll.unregister(self._connection.fileno())
         self._connection.close()
-        self._preloaders.stop(0.0 if self._last_will else ORPHAN_GRACE_S)  # other nodes are waiting for the will
+        self._preloaders.dismiss()
         self._await_exits(ORPHAN_GRACE_S)
         for pid in self._children:
             os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
+        self._preloaders.stop(0.0 if self._last_will else EXIT_S)  # other nodes are waiting for the will
         self._await_exits(EXIT_TIMEOUT_S)
         return not self._children
 

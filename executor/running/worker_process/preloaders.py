@@ -32,6 +32,7 @@ class _Preloader:
     source: Source
     since_s: float
     pending: list[int] = field(default_factory=list)  # the numbers of the requested workers
+    has_loaded: bool = False
     is_exiting: bool = False
     failure: str = "the process that preloads the handlers has exited"
 
@@ -84,10 +85,12 @@ class Preloaders:
         match receive(preloader.connection):
             case [str() as kind, int() as number, value], fds:
                 preloader.pending.remove(number)
+                preloader.has_loaded = True
                 return [([kind, number, value], preloader.source, fds)]
             case ["refused", str() as why], _:
                 preloader.failure, preloader.is_exiting = why, True
                 return []
+        self._poll.unregister(fd)
         self._remove(fd)
         return [(["refused", number, preloader.failure], preloader.source, []) for number in preloader.pending]
 
@@ -105,19 +108,25 @@ class Preloaders:
                 each.is_exiting, each.since_s = True, now
                 each.connection.shutdown(socket.SHUT_WR)
 
-    def stop(self, timeout_s: float) -> None:
-        """Tell all preloaders to exit, and kill those that have not after `timeout_s`."""
-        deadline = time.monotonic() + timeout_s
-        for each in self._by_fd.values():
+    def dismiss(self) -> None:
+        """Tell all preloaders to exit, and stop polling them. Only `stop` may follow."""
+        for fd, each in self._by_fd.items():
+            self._poll.unregister(fd)
             each.connection.shutdown(socket.SHUT_WR)
+
+    def stop(self, timeout_s: float) -> None:
+        """Wait for the dismissed preloaders, and kill those that are importing or have not exited after `timeout_s`."""
+        deadline = time.monotonic() + timeout_s
         for fd, each in list(self._by_fd.items()):
-            if not each.pending:
-                select.select([fd], [], [], max(0.0, deadline - time.monotonic()))
+            while each.has_loaded and select.select([fd], [], [], max(0.0, deadline - time.monotonic()))[0]:
+                if (late_answer := receive(each.connection)) is None:
+                    break
+                for descriptor in late_answer[1]:
+                    os.close(descriptor)  # the worker that it has forked then exits
             self._remove(fd)
 
     def _remove(self, fd: int) -> None:
         preloader = self._by_fd.pop(fd)
-        self._poll.unregister(fd)
         preloader.connection.close()
         with contextlib.suppress(ProcessLookupError):
             os.killpg(preloader.pid, signal.SIGKILL)

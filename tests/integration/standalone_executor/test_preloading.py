@@ -66,7 +66,14 @@ def test_recycled_and_crashed_workers_are_replaced_without_another_import(source
     assert first.output == "own format: here\n"
     assert (crashed.status, "exit code 7" in crashed.error) == (Status.DIED, True)
     assert not is_alive(importer)
-    assert {path.name for path in tmp_path.glob("exit *")} <= {f"exit {importer}"}
+    assert {path.name for path in tmp_path.glob("exit *")} == {f"exit {importer}"}
+
+
+def test_a_stop_waits_for_slow_atexit_functions(source, tmp_path):
+    (tmp_path / "preloaded.py").write_text(f"{MODULE}\nVERSION = 1\nimport time\natexit.register(time.sleep, 1.5)")
+    with running(source) as (_, run):
+        importer = decode_value(run("where").result)[0]
+    assert (tmp_path / f"exit {importer}").exists()
 
 
 def test_a_killed_preloader_is_replaced(source):
