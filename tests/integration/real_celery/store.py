@@ -166,7 +166,8 @@ def hold(self, name):
     return os.environ["STORE_NODE"]
 
 
-held = app.task(name="store.held", bind=True, shared=False)(hold)
+# On a busy machine, its polling would get it labeled CPU-bound, and these nodes run only one such long task at a time.
+held = app.task(name="store.held", bind=True, shared=False, quorate={"lane": "io-long"})(hold)
 held_late = app.task(name="store.held_late", bind=True, shared=False, acks_late=True)(hold)
 held_alone = app.task(
     name="store.held_alone", bind=True, shared=False, quorate={"limits": [Limit("alone", concurrency=1)]}
