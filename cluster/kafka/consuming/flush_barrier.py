@@ -5,7 +5,8 @@ task's offset were committed immediately and all nodes then lost power, the mark
 deliver the task again either.
 
 An offset is therefore committed only after a *flush* that started after its task had finished. A flush is a ledger call
-that returns when all entries up to its own are on the disks of a quorum.
+that returns when all entries up to its own are on the disks of a quorum. A node first stores any aliases that the
+ledger lacks (`alias_repair.py`).
 
 Flushes are numbered, and run one at a time. A caller that wants to commit takes a *ticket*, the number of the next
 flush, and commits once that flush or a later one has succeeded. All callers that arrive during one flush share the next
