@@ -24,6 +24,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dependencies.links import answer_for_used_up_key
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.aliases import AliasRow
+from quorate.cluster.node.submitting.catch_up import BARRIER_S, CatchUp
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
@@ -33,9 +34,9 @@ from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyG
 from quorate.cluster.node.submitting.late_keys import record_late_keys
 from quorate.cluster.node.submitting.routes import Route, Routes
 from quorate.cluster.values.celery_revocations import may_gather_alias
-from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE, highest_key
+from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.formats.envelope import KEY_MAX, encode_key
+from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.refusals import (
     ALIAS_NEEDS_UPGRADE,
     DEBOUNCING_NEEDS_UPGRADE,
@@ -45,14 +46,13 @@ from quorate.cluster.values.refusals import (
     predecessor_refusal,
     unique_until_ms,
 )
-from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, keys_of, must_arrive_in_order
+from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix, must_arrive_in_order
 from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
-from quorate.consensus import ConsensusError, KeyService
+from quorate.consensus import KeyService
 from quorate.executor import PAYLOAD_BYTES_MAX
 from quorate.executor.internal_api import call_shape
 
-BARRIER_S = 2.0  # the longest wait for this node's replica of the ledger to catch up with the leader
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
 NOT_ACKNOWLEDGED = "Kafka did not acknowledge task {key} ({reason}): submit it again under the same key"
@@ -96,6 +96,7 @@ class Submits:
         self._older_than = older_than
         self._routes = routes
         self._known = routes.known
+        self._catch_up = CatchUp(ledger, self._gate)
         blocks = KeyBlocks(ledger, self._gate)
         self.issue_keys = blocks.issue_keys
         self.reserve = blocks.reserve
@@ -128,7 +129,7 @@ class Submits:
         return answers
 
     def _submit(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
-        is_behind = self._is_replica_behind(tasks, max(0.0, deadline - time.monotonic()))
+        is_behind = self._catch_up.is_behind(tasks, max(0.0, deadline - time.monotonic()))
         if isinstance(tasks, SimilarTasks) and self._share_one_verdict(tasks):
             return self._submit_similar(tasks, deadline)
         tasks = list(tasks)
@@ -280,7 +281,7 @@ class Submits:
 
     def _prepare(self, task: NewTask, arguments: Sequence[bytes]) -> tuple[str, list[bytes]] | Submitted:
         [route] = self._routes.of([task], len(arguments))
-        refusal = self._refuse_task(task, route, self._is_replica_behind([task], BARRIER_S))
+        refusal = self._refuse_task(task, route, self._catch_up.is_behind([task], BARRIER_S))
         if refusal is not None:
             return refusal
         assert isinstance(route, Route), "else it was refused"
@@ -345,21 +346,3 @@ class Submits:
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
         return self._known.refuse_task(task, time.time() * 1000, self._ledger.high_water(), is_behind=is_behind)
-
-    def _is_replica_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
-        """Return whether this node's replica of the ledger may be too old to validate the keys that the client chose.
-
-        Keys from `high_water()` upward have not been issued, as far as the replica knows. If a task has such a key, the
-        replica first tries to catch up with the leader (`barrier`). A starting cluster may not know of the key yet.
-        """
-        distinct = [tasks.shared] if isinstance(tasks, SimilarTasks) else tasks
-        keys = [*keys_of(tasks), *(highest_key(task.after) for task in distinct if task.after)]
-        if max((key for key in keys if key <= KEY_MAX), default=0) < self._ledger.high_water():
-            return False
-        if not self._gate.is_confirmed.wait(min(BARRIER_S, timeout_s)):
-            return True
-        try:
-            self._ledger.barrier(timeout_s=min(BARRIER_S, timeout_s))
-        except (ConsensusError, TimeoutError):
-            return True
-        return False
