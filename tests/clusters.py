@@ -122,7 +122,7 @@ class Cluster(LocalCluster):
         return worker
 
     def until_workers(self, count):
-        """Wait until each node lists this many ready workers, and therefore accepts their handlers' tasks."""
+        """Wait until each node lists this many ready workers."""
         for api in self.apis:
             with Client(api, timeout_s=WITHIN_S) as client:
                 until(lambda: sum(each.ready for each in client.workers()) == count, f"{api} lists {count} workers")

@@ -185,6 +185,7 @@ def _submits(core: LocalParts, kafka: KafkaParts, absent: AbsentHandlers, aliase
         kafka.durable,
         gate=kafka.ownership.gate,
         older_than=core.others.older_than,
+        refresh_workers=core.others.refresh_workers,
         debounced=debounced,
         aliases=aliases,
     )

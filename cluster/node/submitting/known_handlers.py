@@ -69,13 +69,20 @@ class KnownHandlers:
             for task in tasks
         ]
 
+    def knows(self, handler: str) -> bool:
+        """Return whether tasks for this handler are accepted."""
+        others = self._directory()
+        return (
+            handler in self._handlers or others.knows(handler) or handler in others.absent or handler in self._absent()
+        )
+
     def refuse_names(self, handler: str, priority: str, *, awaits_handler: bool = False) -> Submitted | None:
         """Refuse an unknown handler or priority. With `awaits_handler`, any name that a handler may have is known."""
         if awaits_handler and 0 < len(handler) <= NAME_CHARS_MAX:
             return refuse_names(handler, priority, [handler])
-        others = self._directory()
-        if (handler in self._handlers or others.knows(handler)) and priority in PRIORITIES:
+        if self.knows(handler) and priority in PRIORITIES:
             return None
+        others = self._directory()
         known = {*self._handlers, *self._absent(), *others.handlers, *others.absent, *others.on_workers}
         return refuse_names(handler, priority, known)
 

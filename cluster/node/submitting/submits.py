@@ -24,7 +24,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dependencies.links import answer_for_used_up_key
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.aliases import AliasRow
-from quorate.cluster.node.submitting.catch_up import BARRIER_S, CatchUp
+from quorate.cluster.node.submitting.catch_up import BARRIER_S, HANDLER_UNSURE, CatchUp
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
@@ -51,7 +51,7 @@ from quorate.cluster.values.task import UNIQUE_VALUE, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.consensus import KeyService
 from quorate.executor import PAYLOAD_BYTES_MAX
-from quorate.executor.internal_api import call_shape
+from quorate.executor.internal_api import CallShape, call_shape
 
 FULL_ORDER_RETRY_S = 1.0  # the client should wait this long if an order key has too many unfinished tasks
 PROMPT_RECORDS_MAX = 16  # a call with at most this many records is sent without lingering
@@ -70,7 +70,7 @@ class Submits:
         gate: Says when tasks may be stored and keys issued. By default, they always may.
         debounced: Stores the tasks that have a debounce key. Without it, they are refused.
         aliases: Assigns aliases. Without it, tasks that have one are refused.
-        older_than: See `OtherNodes.older_than`.
+        older_than, refresh_workers: See `OtherNodes`.
     """
 
     def __init__(
@@ -85,6 +85,7 @@ class Submits:
         debounced: DebouncedSubmits | None = None,
         aliases: AliasKeeper | None = None,
         older_than: Callable[[str], Collection[str]] = lambda release: (),
+        refresh_workers: Callable[[], None] = lambda: None,
     ) -> None:
         self._ledger = ledger
         self._debounced = debounced
@@ -96,12 +97,11 @@ class Submits:
         self._older_than = older_than
         self._routes = routes
         self._known = routes.known
-        self._catch_up = CatchUp(ledger, self._gate)
+        self._catch_up = CatchUp(ledger, self._gate, self._known, refresh_workers)
         blocks = KeyBlocks(ledger, self._gate)
         self.issue_keys = blocks.issue_keys
         self.reserve = blocks.reserve
         self.resolve_rename = self._known.resolve_rename
-        self.check = self._known.check
         self.prepare_retry = routes.prepare_retry
         self.backlog = routes.backlog
         self.cluster_backlog = routes.cluster_backlog
@@ -122,7 +122,7 @@ class Submits:
         deadline = time.monotonic() + timeout_s
         if not self._gate.is_owned.wait(timeout_s):
             raise Unavailable(f"cannot store tasks: {OWNERSHIP_UNCONFIRMED}")
-        answers = self._submit(self._known.renamed(tasks), deadline)
+        answers = self._submit(tasks, deadline)
         if (loss := self._gate.loss) is not None:
             stored = (answer.key for answer in answers if answer.error is None and not answer.was_bound)
             record_late_keys(self._ledger, loss, stored, min(BARRIER_S, max(0.1, (deadline - time.monotonic()) / 2)))
@@ -130,6 +130,7 @@ class Submits:
 
     def _submit(self, tasks: Sequence[NewTask], deadline: float) -> list[Submitted]:
         is_behind = self._catch_up.is_behind(tasks, max(0.0, deadline - time.monotonic()))
+        tasks = self._known.renamed(tasks)
         if isinstance(tasks, SimilarTasks) and self._share_one_verdict(tasks):
             return self._submit_similar(tasks, deadline)
         tasks = list(tasks)
@@ -273,6 +274,11 @@ class Submits:
                 if answer.error is None and not answer.was_bound:
                     self._stored_counts[task.handler] += 1
 
+    def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
+        """Validate a task that a schedule will submit later. Raises `Refused` and `Unavailable`."""
+        self._catch_up.for_handler(handler)
+        self._known.check(handler, call, priority, guarantee)
+
     def prepare(self, task: NewTask) -> tuple[str, bytes] | Submitted:
         """Validate and encode a schedule's task without storing it. Return its topic and record, or the refusal."""
         [task] = self._known.renamed([task])
@@ -280,9 +286,9 @@ class Submits:
         return prepared if isinstance(prepared, Submitted) else (prepared[0], prepared[1][0])
 
     def _prepare(self, task: NewTask, arguments: Sequence[bytes]) -> tuple[str, list[bytes]] | Submitted:
+        is_behind = self._catch_up.is_behind([task], BARRIER_S)
         [route] = self._routes.of([task], len(arguments))
-        refusal = self._refuse_task(task, route, self._catch_up.is_behind([task], BARRIER_S))
-        if refusal is not None:
+        if (refusal := self._refuse_task(task, route, is_behind)) is not None:
             return refusal
         assert isinstance(route, Route), "else it was refused"
         try:
@@ -343,6 +349,8 @@ class Submits:
         """Return why this task is not stored, because of its route, its options or its key, or None."""
         if task.is_key_known and (answer := answer_for_used_up_key(task, self._ledger)):
             return answer
+        if isinstance(route, Submitted) and is_behind and route.code == "unknown-handler":
+            return Submitted(key=task.key, error=HANDLER_UNSURE.format(task.handler), code="unavailable")
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
         return self._known.refuse_task(task, time.time() * 1000, self._ledger.high_water(), is_behind=is_behind)

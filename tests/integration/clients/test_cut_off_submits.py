@@ -42,6 +42,7 @@ def test_submits_without_a_quorum_fail_as_unavailable_within_the_timeout(
         )
         # When tasks arrive with keys that other nodes reserved, or without keys
         tasks = [replace(new_task("add", [1]), key=key) for key in range(1, 101)]
+        tasks.append(new_task("maybe_on_a_worker", [1]))
 
         # Then they may be submitted elsewhere
         def submit_both_kinds() -> None:
