@@ -49,9 +49,7 @@ class Session(logging.Handler):
         super().__init__()
         self.has_ended = False
         self._link = link
-        self._unsent: queue.SimpleQueue[links.FromConnector] = (
-            queue.SimpleQueue()
-        )  # Celery may not read for a long time
+        self._unsent = queue.SimpleQueue[links.FromConnector]()  # Celery may not read for a long time
         self._is_leaving = threading.Event()
         addresses, access = api_access("", "", "", "")
         nodes = NodeList(",".join(addresses), access or Access(), insecure=True, spread=False)  # as for publishing

@@ -131,9 +131,7 @@ class RunRules:
             self._expire(task, ended.error)
         elif task.is_being_cancelled:
             self._ended_while_cancelling(task, ended)
-        elif (
-            task.is_stopped or ended.ending is Ending.LOST or is_returned
-        ):  # stopped by the node, or without an outcome
+        elif task.is_stopped or ended.ending is Ending.LOST or is_returned:  # the run has no outcome
             if task.is_acknowledged:
                 self._abandon(task, f"attempt {task.attempt} {ACKNOWLEDGED}: {ended.error or LOST}")
             elif terms.guarantee is Guarantee.AT_MOST_ONCE:
