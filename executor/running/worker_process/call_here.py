@@ -9,13 +9,12 @@ A `HandlerCall` holds a handler's function and options, and decodes its argument
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import signal
 import sys
 import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from contextvars import copy_context
 from functools import partial
 from types import FrameType
@@ -31,6 +30,7 @@ from quorate.executor.running.worker_process.calls import (
     describe_failure,
     result_bytes,
 )
+from quorate.executor.running.worker_process.forms.thread_interrupt import raise_in_thread, withdraw_interrupt
 from quorate.executor.running.worker_process.lazy_results import awaited, in_new_loop
 from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results, failed_call
 from quorate.executor.running.worker_process.task_context import context_of
@@ -233,24 +233,3 @@ def _timeout_by_thread(limit_s: float, error: type[TimeLimitExceeded]) -> Iterat
             if has_fired:
                 withdraw_interrupt()
         timer.cancel()
-
-
-class _Withdrawn(BaseException):
-    """Replaces a pending interrupt."""
-
-
-def raise_in_thread(thread: int, why: type[BaseException]) -> None:
-    """Raise `why` asynchronously in the thread with this ident."""
-    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread), ctypes.py_object(why))
-
-
-def withdraw_interrupt() -> None:
-    """Discard the calling thread's pending exception, if any, by replacing it with one that is caught here.
-
-    The C API can also clear the exception. But Python 3.11 then keeps looking for one, and hangs as soon as a debugger,
-    profiler or coverage tool traces a call.
-    """
-    with suppress(_Withdrawn):
-        raise_in_thread(threading.get_ident(), _Withdrawn)
-        while True:  # the exception arrives at this loop's jump at the latest
-            pass

@@ -21,10 +21,10 @@ from collections.abc import Callable
 from typing import Any
 
 from quorate.executor.running.ipc.task_fields import EXPIRES_MS, HANDLER, KIND, LEASE
-from quorate.executor.running.worker_process.call_here import raise_in_thread, withdraw_interrupt
 from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt
 from quorate.executor.running.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
+from quorate.executor.running.worker_process.forms.thread_interrupt import raise_in_thread, withdraw_interrupt
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.services import WorkerServices
 from quorate.executor.running.worker_process.wrapped_call import wrapped
