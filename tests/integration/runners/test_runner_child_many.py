@@ -121,6 +121,27 @@ def test_cancelling_brief_tasks_never_interrupts_a_neighbor(runner: Runner, pref
     assert cancelled
 
 
+@pytest.mark.parametrize("lock", ["import", "logging", "queue"])
+def test_cancelling_a_task_that_waits_for_a_lock_does_not_block_its_neighbor(
+    start_runner: Callable[..., Runner], lock: str, tmp_path: Path
+) -> None:
+    # Given a task that waits for a lock that its neighbor holds
+    runner = start_runner(Form.THREADS, "lock_handlers", slots=2)
+    neighbor = runner.run("hold", lock, str(tmp_path))
+    until_exists(tmp_path / "held")
+    waiter = runner.run("use_and_spin", lock)
+    until_exists(tmp_path / "awaited")
+    # When it is cancelled, and then gets the lock
+    runner.tell("cancel", waiter)
+    runner.tell("recall", [])  # by the time of the reply, the cancellation has been handled
+    runner.await_message("recalled")
+    (tmp_path / "release").touch()
+    # Then it stops, and the neighbor can take the lock again
+    assert runner.outcome(waiter)[:3] == ["cancelled", None, "the task of handler 'use_and_spin' was cancelled"]
+    (tmp_path / "again").touch()
+    assert runner.outcome(neighbor)[0] == "done"
+
+
 def test_a_handler_that_does_not_stop_is_abandoned_and_later_reported(
     runner: Runner, prefix: str, tmp_path: Path
 ) -> None:

@@ -8,6 +8,7 @@ Three rules keep a late interrupt from hitting the reporting code or the next ta
 2. When the handler has ended, `_block_interrupts` clears that flag and withdraws an interrupt that has not arrived yet.
 3. `run` catches an interrupt that arrives between the handler's end and `_block_interrupts`.
 
+An interrupt is postponed while it could leave a lock held that other tasks need (see `thread_interrupt.py`).
 If an interrupted handler fails, the task goes on until the threads that it has started have ended.
 """
 
@@ -24,7 +25,11 @@ from quorate.executor.running.ipc.task_fields import EXPIRES_MS, HANDLER, KIND, 
 from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt
 from quorate.executor.running.worker_process.forms.main_thread_interrupt import INTERRUPTED, INTERRUPTS
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
-from quorate.executor.running.worker_process.forms.thread_interrupt import raise_in_thread, withdraw_interrupt
+from quorate.executor.running.worker_process.forms.thread_interrupt import (
+    is_at_lock,
+    raise_in_thread,
+    withdraw_interrupt,
+)
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.services import WorkerServices
 from quorate.executor.running.worker_process.wrapped_call import wrapped
@@ -37,7 +42,7 @@ class TaskThread:
     `work` is the thread's main loop, which `threads_form.py` supplies. It calls `run` for each task, and `park` while
     there is none. The thread calls `watch_timeouts` whenever it starts a task that has a timeout.
 
-    Callers of `assign` and `interrupt` must hold the lock of `inbox`.
+    Callers of `assign`, `interrupt` and `send_interrupt` must hold the lock of `inbox`.
 
     Attributes:
         row: The thread's row in the slot table.
@@ -79,6 +84,7 @@ class TaskThread:
         self._table = services.slot_table
         self._leases = services.leases
         self._lock = inbox.lock
+        self._is_interrupt_sent = False
         self._is_alone = False
         self._started_count = 0  # `TaskInbox.started_count` when the current task was assigned
         self._sample: Sample | None = None
@@ -102,18 +108,26 @@ class TaskThread:
         """Set the thread's next task. `is_alone` means that no other task is running in the process."""
         self.number, self.task, self.call = number, task, None
         self.interrupted, self.deadline_s = None, math.inf
+        self._is_interrupt_sent = False
         self._is_alone, self._started_count, self.is_brief = is_alone, self._inbox.started_count, is_brief
 
     def interrupt(self, why: Interrupt, now_s: float) -> None:
         """Interrupt the current task with `why`, unless it has already been interrupted."""
         if self.interrupted is None:
             self.interrupted, self.interrupted_s = why, now_s
-            if self.is_interruptible:
-                if self.call is not None and self.call.interrupt_foreign is not None:
-                    # A handler in Java or C cannot receive Python exceptions, and has its own function for this.
-                    self.call.interrupt_foreign(self._thread.ident or 0)
-                else:
-                    raise_in_thread(self._thread.ident or 0, why)
+            self.send_interrupt()
+
+    def send_interrupt(self) -> None:
+        """Send the requested interrupt, unless it has been sent or must be postponed until a later call."""
+        ident = self._thread.ident or 0
+        if self.interrupted is None or self._is_interrupt_sent or not self.is_interruptible or is_at_lock(ident):
+            return
+        self._is_interrupt_sent = True
+        if self.call is not None and self.call.interrupt_foreign is not None:
+            # A handler in Java or C cannot receive Python exceptions, and has its own function for this.
+            self.call.interrupt_foreign(ident)
+        else:
+            raise_in_thread(ident, self.interrupted)
 
     def _allow_interrupts(self) -> None:
         """Allow interrupts in this thread. If one was requested before this call, raise it now."""
@@ -125,8 +139,9 @@ class TaskThread:
     def _block_interrupts(self, *, has_failed: bool) -> None:
         """Block further interrupts, and stop attributing a crash of the process to this task."""
         with self._lock:
-            if self.is_interruptible and self.interrupted is not None:
+            if self.is_interruptible and self._is_interrupt_sent:
                 withdraw_interrupt()
+            self._is_interrupt_sent = True  # a postponed interrupt must not follow
             if not (has_failed and self.interrupted is not None):
                 self._leave()
                 return

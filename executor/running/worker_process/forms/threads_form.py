@@ -161,6 +161,8 @@ class ThreadsForm:
                         thread.interrupt(thread.call.time_limit.error if thread.call else TimeLimitExceeded, now_s)
                     elif thread.interrupted is not None and now_s - thread.interrupted_s >= ABANDON_S:
                         self._abandon(thread)
+                    else:
+                        thread.send_interrupt()  # in case it was postponed
             self._is_checking_timeouts = any(
                 thread.is_interruptible and (thread.interrupted is not None or thread.deadline_s < math.inf)
                 for thread in self._threads
