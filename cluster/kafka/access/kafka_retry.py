@@ -26,6 +26,7 @@ STALE_METADATA = frozenset(
         KafkaError.OFFSET_NOT_AVAILABLE,
         KafkaError.UNKNOWN_TOPIC_OR_PART,
         KafkaError._UNKNOWN_PARTITION,
+        KafkaError._DESTROY_BROKER,  # the client has dropped the broker to which it had sent the request
     )
 )
 

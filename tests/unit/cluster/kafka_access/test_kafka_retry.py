@@ -6,6 +6,7 @@ import pytest
 from confluent_kafka import KafkaError, KafkaException
 
 from quorate.cluster.kafka.access.kafka_retry import retry_on_stale_metadata
+from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 
 
 class Broker:
@@ -33,6 +34,7 @@ class Broker:
         pytest.param(74, id="the one who asks is behind"),
         pytest.param(75, id="the broker is behind"),
         pytest.param(78, id="a new leader does not know the end yet"),
+        pytest.param(KafkaError._DESTROY_BROKER, id="the client has dropped the broker"),
     ],
 )
 def test_who_is_moving_is_asked_again(code: int) -> None:
@@ -49,3 +51,12 @@ def test_what_is_no_move_is_said_at_once() -> None:
 def test_a_move_that_does_not_end_is_said_when_the_time_is_over() -> None:
     with pytest.raises(KafkaException):
         retry_on_stale_metadata(Broker(*[KafkaError.NOT_LEADER_FOR_PARTITION] * 1000).ask, 0.25)
+
+
+@pytest.mark.parametrize(
+    ("code", "is_trouble"), [(KafkaError._DESTROY_BROKER, False), (KafkaError.TOPIC_AUTHORIZATION_FAILED, True)]
+)
+def test_a_dropped_broker_does_not_make_a_reader_unready(code: int, is_trouble: bool) -> None:
+    errors = ReaderErrors("q.tasks")
+    errors.add(KafkaError(code))
+    assert bool(errors.trouble) == is_trouble
