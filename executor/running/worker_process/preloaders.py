@@ -59,7 +59,8 @@ class Preloaders:
         """Forward a request for a worker. Raises `OSError`."""
         usable = [each for each in self._by_fd.values() if each.source == spec.source and not each.is_exiting]
         found = usable[0] if usable else self._start(spec, fds)
-        send(found.connection, request, fds)
+        with contextlib.suppress(ConnectionError):  # it has just exited, and `read` refuses the request with the reason
+            send(found.connection, request, fds)
         if not found.pending:
             found.since_s = time.monotonic()
         found.pending.append(spec.number)

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import multiprocessing
 import os
+import select
 import signal
 from dataclasses import replace
 
@@ -11,6 +13,10 @@ import pytest
 
 from quorate import Executor
 from quorate.executor import HandlerLoadError, Source, Status, Task, decode_value, encode_arguments
+from quorate.executor.running.ipc.descriptors import send
+from quorate.executor.running.ipc.worker_spec import WorkerSpec
+from quorate.executor.running.worker_process.preloaders import Preloaders
+from quorate.executor.values.task import Form
 from tests.integration.standalone_executor.executor_harness import is_alive
 from tests.waiting import WITHIN_S, until
 
@@ -101,3 +107,38 @@ def test_a_failed_import_is_reported(source, tmp_path, text, message):
     (tmp_path / "preloaded.py").write_text(text)
     with pytest.raises(HandlerLoadError, match=message), running(source):
         pass
+
+
+def answers_of_an_exited_preloader(last_message):
+    """Request one worker before a preloader exits and one afterwards, and return the answers."""
+    go_reader, go_writer = os.pipe()
+
+    def run(connection, *_):
+        os.read(go_reader, 1)
+        if last_message:
+            send(connection, last_message)
+        os._exit(3)
+
+    poll = select.poll()
+    preloaders = Preloaders(poll, run)
+    source = Source(name="app", parts=("preloaded",))
+    spec = WorkerSpec(number=1, form=Form.PROCESS, slots=1, source=source, data_fd=0, control_fd=0, slots_fd=0)
+    preloaders.ask(spec, ["fork", 1], [])
+    os.write(go_writer, b"\1")
+    os.waitid(os.P_PID, preloaders.pids[0], os.WEXITED | os.WNOWAIT)
+    preloaders.ask(replace(spec, number=2), ["fork", 2], [])
+    [(fd, _)] = poll.poll(0)
+    answers = []
+    while fd in preloaders:
+        answers += [message for message, _, _ in preloaders.read(fd)]
+    return answers
+
+
+@pytest.mark.parametrize(
+    ("last_message", "reason"),
+    [(["refused", "No module"], "No module"), (None, "the process that preloads the handlers has exited")],
+)
+def test_a_request_after_an_unnoticed_exit_gets_the_preloaders_reason(last_message, reason):
+    with multiprocessing.get_context("spawn").Pool(1) as pool:  # this process has threads, so it must not fork
+        answers = pool.apply_async(answers_of_an_exited_preloader, [last_message]).get(WITHIN_S)
+    assert answers == [["refused", 1, reason], ["refused", 2, reason]]
