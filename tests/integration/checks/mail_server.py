@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import imaplib
+import os
 import shutil
 import socket
 import subprocess
@@ -37,6 +38,7 @@ def jar() -> Path:
         try:
             done = subprocess.run(
                 [sys.executable, "-c", _RESOLVE, VERSION, work],
+                env=os.environ | {"M2_REPO": f"{work}/repository"},  # jgo fails if two downloads share a repository
                 capture_output=True,
                 text=True,
                 timeout=FETCH_S,
