@@ -6,6 +6,7 @@ ended or was overdue. Other calls may have lacked a quorum or Kafka, and are not
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterable
 
 from quorate.cluster.chaos.checking.checkers import Violation
@@ -21,12 +22,24 @@ def find_unserved_calls(history: History) -> Iterable[Violation]:
         subject = f"{call.name} on a {call.caller}, at time {call.began_s:.3f},"
         if call.error:
             yield Violation(f"{subject} failed after {call.took_s:.1f} s: {call.error}")
-        elif call.took_s > DELAY_MAX_S and call.name != CANCEL:
+        elif call.ended_s > _due_s(call, history):
             yield Violation(f"{subject} took {call.took_s:.1f} s")
 
 
 def covered_calls(history: History) -> list[MadeCall]:
     return [call for call in history.calls if _is_covered(call, history)]
+
+
+def _due_s(call: MadeCall, history: History) -> float:
+    """Return when the call becomes overdue. The time that it took before a machine was lost is not a delay."""
+    if call.name == CANCEL:
+        return math.inf
+    losses_s = (
+        fault.began_s
+        for fault in history.faults
+        if fault.is_one_machine and fault.names and fault.began_s - DELAY_MAX_S <= call.began_s <= fault.ended_s
+    )
+    return max(call.began_s, min(losses_s, default=call.began_s)) + DELAY_MAX_S
 
 
 def _is_covered(call: MadeCall, history: History) -> bool:
@@ -35,8 +48,7 @@ def _is_covered(call: MadeCall, history: History) -> bool:
     if since_s is None:
         return False
     # A later fault does not excuse a call that was already overdue, but it may be why the call then failed.
-    is_overdue = call.took_s > DELAY_MAX_S and call.name != CANCEL
-    until_s = call.began_s + DELAY_MAX_S if is_overdue else call.ended_s
+    until_s = min(call.ended_s, _due_s(call, history))
     lost: set[str] = set()
     for fault in history.faults:
         is_tolerated = fault.is_one_machine and not fault.maintenance

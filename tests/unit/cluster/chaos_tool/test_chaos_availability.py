@@ -29,6 +29,21 @@ def test_a_call_must_neither_fail_nor_be_slow_while_one_machine_is_lost():
     assert [count(call) for call in (SLOW, FAILED, replace(SLOW, ended_s=110.0))] == [1, 1, 0]
 
 
+def test_the_time_before_a_machine_was_lost_is_not_part_of_the_delay():
+    calls = [replace(SLOW, began_s=97.2, ended_s=ended_s) for ended_s in (108.1, 110.1)]
+    assert [count(call, samples=[sample(96.0)]) for call in calls] == [0, 1]
+
+
+def test_a_call_that_was_overdue_before_a_machine_was_lost_is_not_excused():
+    assert count(replace(SLOW, began_s=89.0, ended_s=101.0), samples=[sample(88.0)]) == 1
+
+
+def test_only_the_first_loss_of_a_machine_starts_the_delay():
+    stray = replace(SILENCE, kind="start a stray node", names=(), began_s=108.0)
+    assert count(SLOW, [stray]) == 1
+    assert count(SLOW, [replace(SILENCE, ended_s=107.0), replace(SILENCE, began_s=108.0)]) == 1
+
+
 def test_a_cancellation_may_be_slow_but_must_not_fail():
     assert [count(replace(call, name=CANCEL)) for call in (SLOW, FAILED)] == [0, 1]
 
