@@ -81,7 +81,10 @@ MUTANTS: dict[str, Mutant] = {
                 "return ClaimKind.HELD if session_open else ClaimKind.RECOVER",
                 "return ClaimKind.RECOVER",
             ),
-        )
+            # A node does not ask for a claim that its replica shows as held, which would hide the defect.
+            Edit("cluster/node/dispatch/parked.py", " or claim.session in open_sessions}", "}"),
+        ),
+        faults="host of a remote worker",
     ),
     "Tasks keep running after their session's lease expires": Mutant(
         (
@@ -116,7 +119,8 @@ MUTANTS: dict[str, Mutant] = {
         (
             Edit("consensus/storage/journal.py", "import contextlib\n", "import contextlib\nimport time\n"),
             Edit("consensus/storage/journal.py", _SYNC, _SYNC + _SYNC_LATER),
-        )
+        ),
+        faults="kill all nodes",
     ),
     "A delayed record is completed as soon as it is read": Mutant(
         (

@@ -1,6 +1,6 @@
 """Test that `quorate chaos` detects deliberate defects (mutants) in a copy of the source.
 
-    python -m tests.chaos.proof                  all mutants, in about half an hour
+    python -m tests.chaos.proof                  all mutants, in about an hour
     python -m tests.chaos.proof --only offset    mutants with this text in their name; other rows are kept
 
 Each mutant is run with successive seeds until an invariant is violated. The same seed must pass without the mutant.
