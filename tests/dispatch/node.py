@@ -67,6 +67,7 @@ class Node(FlowSite):
             has_waiters=world.scenario.seed % 3 == 2,
             has=world.handlers.__contains__,
             on_workers=world.handlers if world.scenario.guests else (),
+            batches={name: each.batch for name, each in world.handlers.items() if each.batch and world.scenario.guests},
             limits={name: {tuple(each.limits)} for name, each in world.handlers.items()},
         )
         limits = SimpleNamespace(rules=lambda: world.rules, state=LimitsState, has_changed=Event())

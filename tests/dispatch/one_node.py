@@ -138,6 +138,9 @@ class State:
         return self.are_upgraded
 
     def batch(self, handler: str) -> Batch | None:
+        return None if handler in self.absent else self.batches.get(handler)
+
+    def borrowers_batch(self, handler: str) -> Batch | None:
         return self.batches.get(handler)
 
     def keys_from(self, assignment_id: object) -> set[int]:

@@ -250,6 +250,9 @@ class NodeState(Protocol):
     def batch(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option, if this node has the handler."""
 
+    def borrowers_batch(self, handler: str) -> Batch | None:
+        """Return the `batch` option that the handler has on workers, or else on this node."""
+
     def limits(self, handler: str) -> Sequence[Limit]:
         """Return the handler's `limits` option, from another node if this one does not have the handler."""
 

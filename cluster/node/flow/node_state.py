@@ -136,6 +136,9 @@ class LiveNodeState:
         declared = self._handlers.get(handler)
         return None if declared is None else declared.batch
 
+    def borrowers_batch(self, handler: str) -> Batch | None:
+        return self._context.directory().batches.get(handler) or self.batch(handler)
+
     def limits(self, handler: str) -> Sequence[Limit]:
         """Return the handler's `limits` option, from another node if this one does not have the handler."""
         if (declared := self._handlers.get(handler)) is not None:

@@ -11,7 +11,7 @@ from typing import Self, TypeVar
 
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.cluster.values.workers.handler_patterns import ByHandler
-from quorate.executor import Handler, Limit
+from quorate.executor import Batch, Handler, Limit
 
 Value = TypeVar("Value")
 
@@ -28,6 +28,7 @@ class HandlerDirectory:
         dead: The highest number of unsettled dead tasks that another node reports.
         limits: By handler, the named limits of each version, or None where they are unknown.
         on_workers: The handlers that workers with sessions have declared, including workers that have left.
+        batches: The `batch` option of each batch handler that a live worker has.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
@@ -37,6 +38,7 @@ class HandlerDirectory:
     dead: int = 0
     limits: Mapping[str, Collection[tuple[Limit, ...] | None]] = field(default_factory=dict)
     on_workers: Collection[str] = ()
+    batches: Mapping[str, Batch] = field(default_factory=dict)
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
@@ -59,11 +61,14 @@ class HandlerDirectory:
         versions: dict[str, set[str | None]] = {}
         modules: dict[str, set[str]] = {}
         limits: dict[str, set[tuple[Limit, ...] | None]] = {}
+        batches: dict[str, Batch] = {}
         for handler in live:
             versions.setdefault(handler.name, set()).add(handler.parameters)
             modules.setdefault(handler.name, set()).add(handler.module)
             limits.setdefault(handler.name, set()).add(handler.limits)
-        return cls(ByHandler(versions), modules, limits=ByHandler(limits), on_workers=on_workers)
+            if handler.batch is not None:
+                batches[handler.name] = handler.batch
+        return cls(ByHandler(versions), modules, limits=ByHandler(limits), on_workers=on_workers, batches=batches)
 
     def with_workers(self, workers: HandlerDirectory) -> HandlerDirectory:
         """Return this directory of nodes together with a result of `of_workers`."""
@@ -73,6 +78,7 @@ class HandlerDirectory:
             modules=_united(self.modules, workers.modules),
             limits=_united(self.limits, workers.limits),
             on_workers=workers.on_workers,
+            batches=workers.batches,
         )
 
     def knows(self, handler: str) -> bool:

@@ -101,7 +101,7 @@ class Filling(Hold):
                 self._released[name] = allowed - taken, queues
 
     def still_owed(self, queue: QueueId, tasks: int) -> None:
-        """Let these tasks start without another wait. They were asked for, but did not fit into the loan."""
+        """Let these tasks start without another wait. They were asked for, and will come in a later loan."""
         if tasks > 0 and self.applies_to(queue):
             allowed, queues = self._released.get((queue.handler, queue.kind), (0, set()))
             self._released[queue.handler, queue.kind] = allowed + tasks, queues | {queue}

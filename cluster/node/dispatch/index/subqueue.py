@@ -139,6 +139,10 @@ class Subqueue:
         """Return the body of the first cached task, if there is one."""
         return self._chunks[0].group.values[self._chunks[0].taken] if self._chunks else None
 
+    def cached_keys(self) -> list[bytes]:
+        """Return the record keys of the waiting tasks whose bodies are cached."""
+        return [key for chunk in self._chunks for key in chunk.group.keys[chunk.taken :]]
+
     def stored_ms(self, value: bytes) -> int:
         """Return the earliest time at which the task with this record value can have entered the queue."""
         with suppress(RecordError):

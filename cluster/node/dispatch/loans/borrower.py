@@ -88,7 +88,8 @@ class Borrower:
         )
         if ask is not None:
             self._in_flight.add(ask.queue, -ask.tasks)
-            self._filling.still_owed(ask.queue, min(ask.tasks - len(loan.offsets), loan.remaining))
+            unlent = ask.tasks - len(loan.offsets)
+            self._filling.still_owed(ask.queue, unlent if loan.is_pending else min(unlent, loan.remaining))
         if ask is None or not self._may_run(ask.queue):
             self._delivery.settle(origin, loan.offsets, is_finished=False)
         elif loan.values:

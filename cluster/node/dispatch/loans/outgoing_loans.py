@@ -30,6 +30,7 @@ from quorate.cluster.node.dispatch.loans.loan_messages import (
     Settle,
     encode_message,
 )
+from quorate.cluster.node.dispatch.loans.offered_batches import OfferedBatches
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.reasons import Reach, Reason
@@ -84,6 +85,7 @@ class OutgoingLoans:
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
         self._offered: set[QueueId] = set()  # the queues that the other nodes believe to have tasks
         self._offered_to_workers: set[QueueId] = set()  # the same for the workers of this node
+        self._batches = OfferedBatches(index, node, self.lent_among)
         # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
         self._next_offer_s = self._next_repeat_s = self._next_settle_s = 0.0
         self._has_unoffered = False  # whether a queue has waiting tasks that were not offered yet
@@ -130,8 +132,8 @@ class OutgoingLoans:
         tasks, so a queue is offered to other nodes only when two examinations in a row find tasks in it. A queue that
         cannot run here is offered the first time.
 
-        A message is sent when the set of offered queues changes. It is repeated every `STATUS_EVERY_S` in case it was
-        lost.
+        A message is sent when the set of offered queues changes, or a batch becomes full. It is repeated every
+        `STATUS_EVERY_S` in case it was lost.
         """
         # Even without waiting tasks, an earlier offer may have to be withdrawn.
         if not may_lend or not (self._index.waiting or self._offered or self._offered_to_workers):
@@ -141,7 +143,7 @@ class OutgoingLoans:
             # It is too early to examine the queues, so only note whether another call is needed. For that, the index's
             # totals by handler and kind are enough.
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
-            self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds)
+            self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds) or self._batches.are_filling
             return []
         peers = self._node.peers()
         if self._has_peers != bool(peers):
@@ -160,9 +162,10 @@ class OutgoingLoans:
         self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
+        must_send = self._batches.update(waiting) or is_repeat_due
         own = self._node.address
-        to_workers = self._send(waiting, self._offered_to_workers, [own] if own in peers else [], is_repeat_due)
-        return to_workers + self._send(offers, self._offered, [peer for peer in peers if peer != own], is_repeat_due)
+        to_workers = self._send(waiting, self._offered_to_workers, [own] if own in peers else [], must_send)
+        return to_workers + self._send(offers, self._offered, [peer for peer in peers if peer != own], must_send)
 
     def lend(
         self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float, *, may_lend: bool
@@ -176,7 +179,9 @@ class OutgoingLoans:
         self._move(ask.queue, to_back=True)
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self._keys.update(keys)
-        if not (remaining := self._index.waiting_in(ask.queue)):
+        if remaining := self._batches.count(ask.queue):
+            self._batches.note_loan(ask.queue, remaining)
+        else:
             self._forget_offer(ask.queue)
         is_inline = sum(map(len, records.values)) <= INLINE_BYTES_MAX
         values = records.values if is_inline else ()  # without values, the borrower reads the records from Kafka
@@ -227,10 +232,10 @@ class OutgoingLoans:
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 
     def _send(
-        self, offers: dict[QueueId, int], offered: set[QueueId], peers: Sequence[str], is_repeat_due: bool
+        self, offers: dict[QueueId, int], offered: set[QueueId], peers: Sequence[str], must_send: bool
     ) -> list[Send]:
         """Return the messages that bring these peers up to date, and update `offered`, the queues that they know."""
-        if offers.keys() == offered and not (is_repeat_due and offers):
+        if offers.keys() == offered and not (must_send and offers):
             return []
         offered.clear()
         offered.update(offers)
@@ -304,7 +309,7 @@ class OutgoingLoans:
             tasks = self._index.waiting_in(queue)
             reason = self._withholds(queue, now, wall_ms) if tasks else None
             if tasks and reason is None:
-                offered[queue] = tasks
+                offered[queue] = self._batches.count(queue)
             elif (reason is None or reason.cause.reach is Reach.TENANT) and len(dropped) < dropped_max:
                 dropped.append(queue)
             else:
