@@ -16,7 +16,7 @@ from quorate.cluster.kafka.writing.partitioner import TASK_KEY_GROUP_SIZE, parti
 from quorate.cluster.node.dispatch.rereads import CACHE_OVERSHOOT
 from quorate.cluster.values.errors import Exhausted
 from quorate.cluster.values.formats.checkpoint import parse_pointer
-from quorate.cluster.values.formats.envelope import CLAIMED, encode_key
+from quorate.cluster.values.formats.envelope import CLAIMED, EXPIRES, encode_key
 from quorate.cluster.values.formats.log_record import is_checkpoint
 from quorate.cluster.values.log.topics import PARTITIONS
 from quorate.cluster.values.task import TaskState
@@ -192,6 +192,17 @@ def test_cancelled_and_expired_tasks_leave_a_blocked_queue(cluster: QueuedCluste
     cluster.gate.touch()
     cluster.finish([*running, *kept])
     assert cluster.starts([*cancelled, *expiring]) == []
+
+
+def test_tasks_that_were_claimed_and_released_expire_in_a_paused_queue(cluster: QueuedCluster, tmp_path: Path) -> None:
+    cluster.limit("handler:bulk")
+    keys = cluster.client.reserve(PROBES)
+    with ledger_member(cluster.client, tmp_path) as member:
+        member.claim([(key, 0) for key in keys])
+        member.release([(key, 1) for key in keys])
+    cluster.store("bulk", keys, **{EXPIRES: 1})
+    until_finished(cluster.client, keys, WITHIN_S)
+    assert cluster.states(keys) == {TaskState.EXPIRED}
 
 
 def test_a_rename_moves_the_tasks_of_a_missing_handler_into_a_blocked_queue(cluster: QueuedCluster) -> None:

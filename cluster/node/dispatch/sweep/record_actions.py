@@ -36,7 +36,8 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.formats.log_record import RecordGroup, header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords
-from quorate.consensus import Claim, Outcome
+from quorate.consensus import Claim, ClaimKind, Outcome
+from quorate.consensus.ledger.claim import decide_claim
 
 
 class _Action(Enum):
@@ -133,9 +134,8 @@ class RecordActions:
             return _Action.KEEP
         if self._node.rules.is_purged(queue.handler, queue.lane, envelope.submitted_ms, queue.tenant):
             return Outcome.CANCELLED
-        # Discard an expired task only if it never started: it has no claim, and no failed attempt (`after` is 0). For
-        # any other task, expiry counts as a failure, which is recorded when the task is dispatched.
-        if 0 < envelope.expires_ms <= wall_ms and claim is None and not envelope.after:
+        # For a task that may have started, expiry counts as a failure, which is recorded when the task is dispatched.
+        if 0 < envelope.expires_ms <= wall_ms and not envelope.after and _never_started(claim):
             return Outcome.EXPIRED
         return _Action.KEEP if self._node.rename(queue) is None else _Action.RENAME
 
@@ -192,3 +192,8 @@ class RecordActions:
         self._counters["parked_cancelled"] += len(offsets)
         if offsets:
             self._delivery.discard(RawRecords(subqueue.origin, raw_keys, values, offsets), outcome)
+
+
+def _never_started(claim: Claim | None) -> bool:
+    """Return whether a task's first record has not been claimed, or was released without a run."""
+    return claim is None or decide_claim(claim, 0, session_open=False) is ClaimKind.GO

@@ -13,6 +13,7 @@ from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, e
 from quorate.cluster.values.formats.log_record import decode_logged, header_of
 from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
+from quorate.consensus import Claim, ClaimState
 from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import OneNode, only
 
@@ -64,6 +65,25 @@ def test_tasks_expire_while_they_wait() -> None:
     node.submit(A._replace(expires=True), expires_ms=5000)
     assert not discarded(node, 4.5)
     assert discarded(node, 3) == [("expired", [1])]
+
+
+@pytest.mark.parametrize(
+    ("earlier", "expected"),
+    [
+        ({}, [("expired", [0])]),
+        ({"disturbed": True}, []),
+        ({"disturbed": True, "resolved": True}, []),
+        ({"state": ClaimState.HELD}, []),
+        ({"state": ClaimState.ENDED}, []),
+    ],
+    ids=["released", "recovered and released", "resolved", "held by a closed session", "failed"],
+)
+def test_a_task_that_was_claimed_expires_while_it_waits_only_if_it_never_ran(earlier: dict, expected: list) -> None:
+    node = OneNode()
+    claim = Claim(key=1, after=0, attempt=1, session=2, state=ClaimState.RELEASED, disturbed=False)
+    node.ledger.machine.claims._rows.change([claim._replace(**earlier).change()])
+    node.submit(A._replace(expires=True), expires_ms=1000)
+    assert discarded(node, 3) == expected
 
 
 def test_a_node_that_was_cut_off_during_a_read_discards_nothing_until_it_is_connected() -> None:
