@@ -69,7 +69,10 @@ def node(kafka: str, topic_prefix: str, tmp_path: Path, request: pytest.FixtureR
     with closing(commands.Command("node", *words, log=log)) as started:
         until(lambda: " serves " in log.read_text() or started.poll() is not None, "the node has started")
         assert started.poll() is None, log.read_text()
-        yield Guarded(api, page, tmp_path)
+        guarded = Guarded(api, page, tmp_path)
+        with guarded.browser() as probe:  # a node serves before it is elected
+            until(lambda: probe.get("/readyz").status_code == 200, "the node is ready")
+        yield guarded
         started.terminate()
         started.wait(30)
         assert SHOP not in (tmp_path / "log").read_text()
