@@ -55,6 +55,8 @@ def await_recovery(
     sandbox.orders.end(partial(read_effects, effects), deadline)
     retried = {submit.number for submit in submitter.accepted if task_types.get(submit.key) is TaskType.RETRIED}
     dead_retries.await_effects(retried, effects, deadline)
+    if unready_nodes and not sandbox.is_aborted.is_set():
+        sandbox.abort_silent_nodes()
     return History(
         accepted=submitter.accepted,
         effects=(),

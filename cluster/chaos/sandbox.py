@@ -147,10 +147,18 @@ class Sandbox:
         try:
             self._cluster.restart_node(name, timeout_s=self._grace_s + SHUTDOWN_S)
         except Unavailable:
-            # Report the failed restart, not the exit that the signal causes.
-            self._expected_exits[name] = self._pid(name)
-            self.signal([name], SIGABRT)  # makes the node dump the stack of each thread into its log
+            self._abort(name)
             raise
+
+    def abort_silent_nodes(self) -> None:
+        """Abort the nodes that do not answer, so that their logs show where they hang."""
+        for name in set(self.names) - {view.name for view in self.views()}:
+            self._abort(name)
+
+    def _abort(self, name: str) -> None:
+        """Make a node dump the stack of each thread into its log. Its exit is not reported as a further failure."""
+        self._expected_exits[name] = self._pid(name)
+        self.signal([name], SIGABRT)
 
     def limit_descriptors(self, name: str) -> None:
         """Prevent the node from opening files and connections, even after it closes some. Open ones keep working."""

@@ -1,6 +1,7 @@
 """Tests of which nodes a chaos run restarts while it waits for the cluster, and when it stops injecting faults."""
 
 import time
+from signal import SIGCONT, SIGSTOP
 
 import pytest
 
@@ -9,6 +10,7 @@ from quorate.cluster.chaos.load.submitter import Submitter
 from quorate.cluster.chaos.run import RunConfig, _inject_faults
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.client.client import Client
+from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
@@ -26,6 +28,23 @@ def test_only_a_node_that_had_a_memory_limit_is_restarted(clusters):
         sandbox.restart_expected_exits()
         assert list(sandbox.exited_nodes()) == ["node1"]
         assert sandbox.await_ready(time.monotonic()) == ["node1 (no answer)"]
+    finally:
+        sandbox.close()
+
+
+def test_a_node_is_aborted_only_if_it_does_not_answer(clusters):
+    cluster = clusters.start(1)
+    sandbox = Sandbox(cluster, brokers=None, network=None, machines=None, orders=None, grace_s=10.0)
+    try:
+        assert sandbox.await_ready(time.monotonic() + 60) == []
+        sandbox.abort_silent_nodes()
+        assert not sandbox.is_exit_expected("node1")
+
+        sandbox.signal(["node1"], SIGSTOP)
+        until(lambda: not sandbox.views(), "the node is silent")
+        sandbox.abort_silent_nodes()
+        sandbox.signal(["node1"], SIGCONT)
+        until(sandbox.exited_nodes, "the node has exited")
     finally:
         sandbox.close()
 
