@@ -111,6 +111,11 @@ def ignores(self):
 def crash_once(self):
     note("attempt", self.request.id)
     if not self.request.delivery_info["redelivered"]:
+        # Celery's pool sends a job to another process if this one dies before the pool has seen it start.
+        name = self.request.hostname
+        inspect = self.app.control.inspect([name])
+        while all(each["id"] != self.request.id for each in (inspect.active() or {}).get(name, ())):
+            time.sleep(0.01)
         os.kill(os.getpid(), signal.SIGKILL)
     return "survived"
 
