@@ -13,6 +13,7 @@ from celery.worker.request import Request
 from kombu import Exchange, Queue
 
 from quorate import Limit
+from tests.waiting import until
 
 app = Celery("bakery", backend=os.environ.get("BAKERY_BACKEND"), set_as_current=False)
 app.conf.update(
@@ -114,8 +115,7 @@ def crash_once(self):
         # Celery's pool sends a job to another process if this one dies before the pool has seen it start.
         name = self.request.hostname
         inspect = self.app.control.inspect([name])
-        while all(each["id"] != self.request.id for each in (inspect.active() or {}).get(name, ())):
-            time.sleep(0.01)
+        until(lambda: any(each["id"] == self.request.id for each in (inspect.active() or {}).get(name, ())))
         os.kill(os.getpid(), signal.SIGKILL)
     return "survived"
 
