@@ -1,7 +1,7 @@
 """Three handlers share the token quota of an API, and each customer has a quota of calls.
 
 Run `python examples/shared_quota.py` from the root of the repository. It starts three nodes and a local service that
-refuses every request beyond its quotas with status 429, submits more work than fits, and kills a node.
+refuses every request beyond its quotas with status 429, kills a node, and submits more work than fits.
 """
 
 import argparse
@@ -22,6 +22,7 @@ from quorate.cluster.local.local_cluster import LocalCluster
 TOKENS = Limit("llm-tokens", rate=90_000, per="minute", weighted=True)
 CALLS = Limit("customer-calls", rate=100, per="minute", scope="tenant")
 CONNECTIONS = Limit("customer-connections", concurrency=4, scope="tenant")
+LARGEST_COST = 5000
 
 
 def call_api(url: str, customer: str, tokens: int) -> str:
@@ -49,7 +50,7 @@ def submit_work(client: Client, url: str, tokens_wanted: float) -> None:
     chance, tasks = random.Random(1), []
     while tokens_wanted > 0:
         name, typical = chance.choice((("summarize", 400), ("translate", 150), ("classify", 20)))
-        tokens = 5000 if chance.random() < 0.005 else chance.randint(typical // 2, 2 * typical)
+        tokens = LARGEST_COST if chance.random() < 0.005 else chance.randint(typical // 2, 2 * typical)
         customer = f"c{chance.choice((0, chance.randint(1, 12)))}"
         tasks.append(new_task(name, [url, customer, tokens], tenant=customer, cost=tokens))
         tokens_wanted -= tokens
@@ -63,6 +64,7 @@ class Service(ThreadingHTTPServer):
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Request)
+        self.url = f"http://127.0.0.1:{self.server_port}"
         self.recent: deque[tuple[float, str, int]] = deque()
         self.tokens = self.refused = 0
         self.first_s = float("inf")
@@ -103,23 +105,22 @@ class Request(BaseHTTPRequestHandler):
         """Log nothing."""
 
 
-def kill_during_calls(cluster: LocalCluster, client: Client, service: Service) -> None:
-    """Hold back the service's responses until every started task has sent its request, and then kill a node.
+def kill_during_a_call(cluster: LocalCluster, client: Client, service: Service) -> None:
+    """Kill the node of a task whose request the service has counted, but not yet answered. The task then runs again.
 
-    A task that dies before its request is charged too, because the cluster cannot know whether it sent one. The service
-    would not see those tokens, so its total would depend on the moment of the kill.
+    No other task is queued yet. One that dies before its request is charged too, because the cluster cannot know
+    whether it sent one, and the service's total would then depend on the moment of the kill.
     """
-
-    def charged() -> int | None:
-        return next(limit.used for limit in client.limits().named if limit.subject == f"limit:{TOKENS.name}")
-
     service.may_respond.clear()
-    deadline = time.monotonic() + 20  # less than the timeout of a request
-    while service.tokens != charged() and time.monotonic() < deadline:
-        time.sleep(0.05)
-    print("killing node1 while its tasks call the service", flush=True)
-    cluster.kill("node1")
-    service.may_respond.set()
+    task = client.options(tenant="c1", cost=LARGEST_COST).submit(summarize, service.url, "c1", LARGEST_COST)
+    for _ in range(600):
+        if service.tokens and (node := task.status().node):
+            print(f"killing {node} while its task calls the service", flush=True)
+            cluster.kill(node)
+            service.may_respond.set()
+            return
+        time.sleep(0.1)
+    raise TimeoutError("the first task has not called the service")
 
 
 def main() -> int:
@@ -134,12 +135,9 @@ def main() -> int:
         cluster = LocalCluster(folder, 3, ["examples.shared_quota"], kafka=options.kafka, prefix=prefix)
         try:
             with Client(",".join(node["api"] for node in cluster.up(START_S)["nodes"])) as client:
-                submit_work(client, f"http://127.0.0.1:{service.server_port}", 2 * quota)
-                deadline = time.monotonic() + 60
-                while service.tokens < TOKENS.size / 3 and time.monotonic() < deadline:
-                    time.sleep(0.01)
-                kill_during_calls(cluster, client, service)
-                time.sleep(max(0.0, min(service.first_s, deadline) + 60 * options.minutes - time.monotonic()))
+                kill_during_a_call(cluster, client, service)
+                submit_work(client, service.url, 2 * quota)
+                time.sleep(max(0.0, service.first_s + 60 * options.minutes - time.monotonic()))
                 used = service.tokens
                 for queue in client.queues().queues:
                     print(f"{queue.handler}: {queue.waiting} tasks are queued: {queue.detail}")
