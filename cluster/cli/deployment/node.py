@@ -169,6 +169,7 @@ def _serve(
 ) -> None:
     """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
+    from quorate.cluster.kafka.access.consumer_watchdog import WATCHDOG
     from quorate.cluster.node.core_affinity import CoreAffinity
     from quorate.cluster.node.node import Node
     from quorate.cluster.server.api_server import ApiServer
@@ -178,6 +179,7 @@ def _serve(
 
     add_cwd_to_path()
     log_to_stderr(LogForm(settings.log))
+    WATCHDOG.is_enabled = True
     try:
         for warning in misspelling_warnings(os.environ):
             logging.getLogger(__name__).warning("%s", warning)

@@ -20,6 +20,8 @@ from typing import Any
 import confluent_kafka
 import confluent_kafka.admin
 
+from quorate.cluster.kafka.access.consumer_watchdog import WATCHDOG
+
 _unclosed: list[object] = []  # the clients that could not be closed; leaking one is better than an abort
 
 
@@ -63,7 +65,8 @@ class Consumer(_Disposal, confluent_kafka.Consumer):
 
     def __init__(self, config: dict[str, Any]) -> None:
         self._closing = threading.RLock()  # a generator that is collected with its consumer closes it too
-        super().__init__(config)
+        with WATCHDOG.creating():
+            super().__init__(config)
 
     def close(self) -> None:
         with self._closing:

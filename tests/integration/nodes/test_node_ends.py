@@ -55,6 +55,25 @@ def start_one():
 threading.Thread(target=start_one, daemon=True).start()
 main()
 """
+# Simulates librdkafka's deadlock: the constructor of a consumer keeps the GIL, because `PyDLL` does not release it.
+DEADLOCKED_CONSUMER = """
+import ctypes, sys, threading
+from quorate.cluster.cli.entry import main
+from quorate.cluster.kafka.access import consumer_watchdog
+from quorate.cluster.kafka.access.client_disposal import Consumer
+
+class Deadlock:
+    def __str__(self):
+        ctypes.PyDLL(None).sleep(300)
+
+def create_one():
+    sys.stdin.readline()
+    consumer_watchdog.DEADLINE_S = 1
+    Consumer({"group.id": Deadlock()})
+
+threading.Thread(target=create_one, daemon=True).start()
+main()
+"""
 NEVER_STOPS = """
 import time
 from quorate.cluster.cli.deployment.node import _shutdown_watchdog
@@ -87,8 +106,12 @@ def test_a_stopped_node_exits_despite_a_stuck_thread() -> None:
 
 @pytest.mark.parametrize(
     ("program", "logged"),
-    [(WITHOUT_THREADS, "node_cannot_stop_in_order"), (FAILED_THREAD_START, "thread_not_started name=late")],
-    ids=["for a graceful shutdown", "for a new thread"],
+    [
+        (WITHOUT_THREADS, "node_cannot_stop_in_order"),
+        (FAILED_THREAD_START, "thread_not_started name=late"),
+        (DEADLOCKED_CONSUMER, "in create_one"),
+    ],
+    ids=["for a graceful shutdown", "for a new thread", "for a Kafka consumer"],
 )
 def test_a_node_exits_when_it_lacks_the_memory(program, logged, kafka, topic_prefix, tmp_path):
     command = [sys.executable, "-c", program, "node", *words(tmp_path, kafka=kafka, prefix=topic_prefix)]
