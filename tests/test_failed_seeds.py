@@ -23,6 +23,7 @@ FAILED_SEEDS = {
     "tests.dispatch --seed 900162": "the checker gave the retry of a debounced task the tenant of its first submit",
     "tests.dispatch --seed 910453": "the checker expected a link from a duplicate that an operator had cancelled",
     "tests.dispatch --seed 910530": "the checker expected a task to seem fresh to a node whose clock was ahead",
+    "tests.dispatch --seed 3198719958": "a worker moved before its host had reported the start of a cancelled task",
     "pytest -q tests/dispatch/test_seeds.py -k order_key --seed 240334588": "the checker gave a new node no time to learn",
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 1888543219": "nodes reserved limits for a finished task",
     "pytest -q tests/dispatch/test_seeds.py -k two_scarce --seed 707000": "a copy of a finished task reserved limits",

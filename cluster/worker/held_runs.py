@@ -4,15 +4,19 @@ A host can disappear at any moment. The worker therefore keeps each run's ticket
 shows the tickets to its next host, which *adopts* the runs whose claims still stand and gets their outcomes again.
 The others are dropped. One that is dropped before it has ended is an *orphan*, and is stopped.
 
+A host reports that a cancelled task had started only after it has recorded the outcome, and can disappear in between.
+The worker therefore remembers the keys of its interrupted runs beyond `Settled`, and shows them to each new host.
+
 This module does no I/O.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.values.workers.protocol import Held, Report, parts
+from quorate.cluster.values.workers.protocol import INTERRUPTED_MAX, Held, Report, parts
 from quorate.executor import Answer, CheckResult, Outcome, Status, Task
 
 LEASE_LOST = "the worker could not renew its lease"
@@ -33,16 +37,24 @@ class _Run:
     has_lost_lease: bool = False
     is_acknowledged: bool = False
 
+    @property
+    def was_interrupted(self) -> bool:
+        """Whether a host has stopped this run, and its outcome shows that it had started."""
+        has_started = isinstance(self.end, Outcome) and self.end.status not in _NEVER_STARTED
+        return has_started and bool(self.ticket) and self.is_stopped and not self.has_lost_lease
+
 
 class HeldRuns:
     """The runs and checks, by `Task.seq`, which is the claimed key.
 
     Attributes:
         active: The handlers and kinds whose runs have arrived or ended. The caller clears it.
+        interrupted: See `Hello.interrupted`.
     """
 
     def __init__(self) -> None:
         self.active: set[tuple[str, str]] = set()
+        self.interrupted = deque[int](maxlen=INTERRUPTED_MAX)
         self._runs: dict[int, _Run] = {}
         self._unfinished: set[int] = set()  # those that the executor has, including orphans
         self._unreported: dict[int, None] = {}  # in the order in which they ended
@@ -99,12 +111,16 @@ class HeldRuns:
             run.end = end
             self._unreported[key] = None
             self.active.add((run.handler, run.kind))
+            if run.was_interrupted:
+                self.interrupted.append(key)
 
     def stopped(self, keys: Iterable[int]) -> None:
         """Record that the host has stopped these runs."""
         for key in keys:
-            if key in self._runs:
-                self._runs[key].is_stopped = True
+            if (run := self._runs.get(key)) is not None and not run.is_stopped:
+                run.is_stopped = True
+                if run.was_interrupted:  # it ended before the host's message arrived
+                    self.interrupted.append(key)
 
     def lose_lease(self) -> list[int]:
         """Return the runs to stop because the lease is about to end. Each is returned once."""

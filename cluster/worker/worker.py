@@ -215,7 +215,9 @@ class Worker:
             held, manifest = session.runs.held(), self._manifest
             version = metadata.version("quorate")
             identity = protocol.PROTOCOL, self._name, version, self._secret, self._epoch
-            hello = protocol.Hello(*identity, manifest.digest, len(held), self._is_stopping)
+            hello = protocol.Hello(
+                *identity, manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted]
+            )
             connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic(), [hello, *held])
             connection.call = work(self._frames(connection), metadata=self._access.headers())
         why = "it has ended the connection"

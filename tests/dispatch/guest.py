@@ -158,7 +158,10 @@ class Guest:
             link.lose_one_end()
         held = self.state.runs.held()
         identity = protocol.PROTOCOL, self.name, "simulated", self._secret, self._epoch
-        link.up.send([protocol.Hello(*identity, self._manifest.digest, len(held), self.is_stopping), *held])
+        interrupted = [*self.state.runs.interrupted]
+        link.up.send(
+            [protocol.Hello(*identity, self._manifest.digest, len(held), self.is_stopping, interrupted), *held]
+        )
 
     def _detach(self, link: Link) -> None:
         world = self._world

@@ -67,11 +67,19 @@ class CancelReporter:
         self._life = life
         self._cancelled = CancelledTasks(self._has_unrecorded_run)
         self._recent_runs = RecentRuns()
+        self._interrupted_earlier: set[int] = set()
         self._leased_until = 0.0  # as of this turn's snapshot
         self._pending: _PendingReport | None = None
         self._reported = (0, 0)  # the session, and the number of the newest cancellation that it has reported
         self._retry_at = 0.0
         self._state = CancelsState()  # this turn's snapshot of the table
+
+    def adopt_interrupted(self, keys: Iterable[int]) -> None:
+        """Take over the runs that a worker's earlier hosts have stopped. Call this before the first turn.
+
+        Those hosts may not have reported the starts, so the first report names the tasks that are still unwanted.
+        """
+        self._interrupted_earlier = set(keys)
 
     def unwanted(self) -> Mapping[int, CancelRequest]:
         """Return the keys that are being cancelled, from this turn's snapshot."""
@@ -104,6 +112,7 @@ class CancelReporter:
         """Withdraw or interrupt the cancelled tasks, and send a report if there is anything new."""
         if self._state.number:  # otherwise nothing was ever cancelled
             self._stop_and_report(now)
+        self._interrupted_earlier.clear()  # later cancellations have not interrupted them
         if now < self._leased_until:
             self._recent_runs.forget_old(self._life.keys(), now)
 
@@ -122,6 +131,8 @@ class CancelReporter:
         return {key: self._life.state(key) in IN_EXECUTOR for key in keys if key in self._life}
 
     def _has_unrecorded_run(self, key: int) -> bool:
+        if key in self._interrupted_earlier:
+            return True
         return key in self._recent_runs and self._ledger.outcome(key) is Outcome.CANCELLED
 
     def _finish_report(self, now: float) -> None:

@@ -65,7 +65,7 @@ class _CancelledTask:
 class CancelledTasks:
     """The cancelled tasks of one node, bounded by its tasks in flight. Not thread-safe.
 
-    `has_unrecorded_run` returns whether a task has run on this node, although the ledger has it as cancelled.
+    `has_unrecorded_run` returns whether a task has run on this node, although the ledger may have no trace of that.
     """
 
     def __init__(self, has_unrecorded_run: Callable[[int], bool] = lambda key: False) -> None:

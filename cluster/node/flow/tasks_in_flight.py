@@ -98,6 +98,7 @@ class TasksInFlight:
             wake=wake,
             lane_of=self.state.lane,
         )
+        self.adopt_interrupted = self._cancels.adopt_interrupted
         self.settled = self._driver.settled
         self.gathering = Gathering(self.life.record)
         self.needs_slots = True

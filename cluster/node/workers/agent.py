@@ -135,6 +135,7 @@ class Agent:
         )
         parts = host.scanner, host.producer, self.inbox, self.history
         self.flow = WorkerFlow(context, *parts, proxy=self.executor, router=host.router, adopted=attachment.runs)
+        self.flow.adopt_interrupted(hello.interrupted)
         self.flow.lose_ledger(host.lost_below)
         self.flow.heard_s = time.monotonic()
         self.has_seen = self.flow.has_seen

@@ -45,6 +45,7 @@ class WorkerFlow(FlowThread):
         self._adopted = adopted
         self.heard_s, self._applied_heard_s = 0.0, -1.0
         self.has_seen = self._tasks.has_seen
+        self.adopt_interrupted = self._tasks.adopt_interrupted
         proxy.life = self._tasks.life
         proxy.adopt(run.ticket for run in adopted)
         inbox.wake()

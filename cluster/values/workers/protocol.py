@@ -28,6 +28,7 @@ SERVICE, METHOD = "quorate.v1.WorkerSessions", "Work"
 FRAME_BYTES = 2 << 20  # a frame ends with the first message that takes it beyond this size
 BEATS_PER_LEASE = 10
 TEXT_CHARACTERS_MAX = 500
+INTERRUPTED_MAX = 10_000
 
 Count = Annotated[int, Meta(ge=0, le=1 << 53)]
 Seconds = Annotated[float, Meta(ge=0, le=1e12)]
@@ -131,6 +132,7 @@ class Hello(_Message, frozen=True):
         epoch: The number of this connection, which is higher than that of any earlier one.
         digest: The digest of the worker's manifest.
         held: The number of `Held` messages that follow.
+        interrupted: The keys of the latest runs that had started when a host stopped them.
     """
 
     protocol: int
@@ -141,6 +143,7 @@ class Hello(_Message, frozen=True):
     digest: bytes
     held: Count
     is_leaving: bool
+    interrupted: Annotated[list[int], Meta(max_length=INTERRUPTED_MAX)] = []
 
 
 class Held(_Message, frozen=True):

@@ -89,3 +89,14 @@ def test_each_host_gets_an_acknowledgment_once_and_before_the_outcome():
     assert runs.adopted([1]) == [2]
     runs.acknowledged([2])
     assert runs.take_reports() == [Report(acknowledged=[1]), Report(outcomes=[FAILED])]
+
+
+def test_only_runs_that_had_started_when_a_host_stopped_them_are_remembered_as_interrupted():
+    runs = holding(1, 2, 3, 4, 5)
+    runs.ended([FAILED, Outcome(2, 2, Status.FAILED)])
+    runs.stopped([1, 3, 4])
+    runs.lose_lease()
+    runs.ended([Outcome(3, 3, Status.CANCELLED), Outcome(4, 4, Status.RETURNED), Outcome(5, 5, Status.CANCELLED)])
+    runs.take_reports()
+    runs.settled([1, 2, 3, 4, 5])
+    assert (len(runs), list(runs.interrupted)) == (0, [1, 3])
