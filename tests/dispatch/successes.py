@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.flow import gathering
 from quorate.cluster.node.flow.gathering import Gathering
+from quorate.cluster.values.log.records import Source
 from quorate.executor import Guarantee
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.scenario import PLAIN, Change, Scenario, Submit
@@ -31,6 +32,7 @@ class SuccessChecker:
         self._ended_s: dict[tuple[Node, int], float] = {}
         self._awaited_s: dict[int, float] = {}
         self._started_s: dict[int, float] = {}
+        self._from_tier: set[int] = set()  # the tasks that have come from a delay tier, and are never fresh
         self._waiters: dict[int, Node] = {}
         self._lessons: dict[tuple[Node, str], list[tuple[float, Node, Node]]] = {}  # when, the waiter and the runner
 
@@ -47,6 +49,8 @@ class SuccessChecker:
 
     def ended(self, node: Node, key: int) -> None:
         self._ended_s[node, key] = self._world.now
+        if not node.is_guest and (origin := node.flow._tasks.origin(key)) and origin.source is Source.TIER:
+            self._from_tier.add(key)
 
     def fault(self, node: Node, key: int) -> str:
         """Return what is wrong with the time at which the node has acted on this success, if anything."""
@@ -74,7 +78,7 @@ class SuccessChecker:
 
     def _why_urgent(self, key: int, ended_s: float, has_awaited_handler: bool) -> str:
         world, task = self._world, self._world.submits[key]
-        seems_fresh = ended_s - task.at_s + self.clock_lead_s < FRESH_S
+        seems_fresh = key not in self._from_tier and ended_s - task.at_s + self.clock_lead_s < FRESH_S
         reasons = {
             "ordered": task.order,
             "at-most-once": world.invariants.guarantee(key) is Guarantee.AT_MOST_ONCE,
