@@ -75,6 +75,16 @@ class Key(NamedTuple):
     holder: Sessions = exactly(0)
     disturbed: bool = False  # an earlier attempt of this record may have run
     closed: frozenset[int] = frozenset([0])
+    excluded: frozenset[int] = frozenset()  # the sessions in `holder` that an answer has shown not to be the holder
+
+    def holder_among(self, sessions: Sessions) -> Sessions | None:
+        common = self.holder.both(sessions)
+        return None if common is None or common.exact in self.excluded else common
+
+    def not_held_by(self, sessions: Sessions) -> Key:
+        if sessions.exact is None or self.holder_among(sessions) is None:
+            return self
+        return self._replace(excluded=self.excluded | {sessions.exact})
 
     def surely_open(self, sessions: Sessions) -> bool:
         return sessions.exact is not None and sessions.exact not in self.closed
@@ -150,17 +160,14 @@ def _granted(key: Key, request: Request, answer: Any, kind: str) -> list[Key]:
         sessions = exactly(answer[2])
     if key.surely_closed(sessions):
         return []  # a closed session claims nothing
-    return [
-        key._replace(
-            phase=Phase.HELD, after=request.number, attempt=attempt, holder=sessions, disturbed=kind == "recover"
-        )
-    ]
+    claim = {"after": request.number, "attempt": attempt, "holder": sessions, "disturbed": kind == "recover"}
+    return [Key(phase=Phase.HELD, closed=key.closed, **claim)]
 
 
 def _denied(key: Key, answer: Any, kind: str) -> list[Key]:
     if answer is UNANSWERED:
         return [key]
-    if answer[:2] != (kind, key.attempt) or not key.holder.lowest <= answer[2] <= key.holder.highest:
+    if answer[:2] != (kind, key.attempt) or key.holder_among(exactly(answer[2])) is None:
         return []
     if kind == "held" and answer[2] in key.closed:
         return []
@@ -170,13 +177,13 @@ def _denied(key: Key, answer: Any, kind: str) -> list[Key]:
 def _end(key: Key, request: Request, answer: Any, phase: Phase) -> list[Key]:
     """Apply a release or fail. It succeeds only for the open session that holds this attempt."""
     found: list[Key] = []
-    common = key.holder.both(request.sessions)
+    common = key.holder_among(request.sessions)
     mine = key.phase is Phase.HELD and key.attempt == request.number and not key.executed and common is not None
     if mine and common is not None and answer in (UNANSWERED, True) and not key.surely_closed(common):
         found.append(key._replace(phase=phase, holder=common))
     surely_mine = mine and key.holder == request.sessions and key.holder.exact is not None
     if answer in (UNANSWERED, False) and not surely_mine:
-        found.append(key)
+        found.append(key.not_held_by(request.sessions) if mine and answer is False else key)
     return found
 
 
@@ -186,7 +193,7 @@ def _execute(key: Key, request: Request, answer: Any) -> list[Key]:
         return [key] if answer in (UNANSWERED, "already") else []
     found: list[Key] = []
     others = key.phase is not Phase.NO_ENTRY and not (key.holder == request.sessions and key.holder.exact is not None)
-    common = key.holder.both(request.sessions)
+    common = key.holder_among(request.sessions)
     may_be_own = key.phase is Phase.NO_ENTRY or (common is not None and not key.surely_open(common))
     if not key.surely_closed(request.sessions) and answer in (UNANSWERED, "new"):
         found.append(_executed(key))
@@ -194,7 +201,7 @@ def _execute(key: Key, request: Request, answer: Any) -> list[Key]:
         if answer in (UNANSWERED, "late") and may_be_own:
             found.append(_executed(key))
         if answer in (UNANSWERED, "overtaken") and others:
-            found.append(key)
+            found.append(key if answer is UNANSWERED else key.not_held_by(request.sessions))
     return found
 
 

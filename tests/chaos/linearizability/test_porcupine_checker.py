@@ -9,9 +9,9 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 
 from tests.chaos.linearizability.key_history import key_histories
-from tests.chaos.linearizability.key_model import KeyModel
+from tests.chaos.linearizability.key_model import Act, KeyModel, Request, Sessions, exactly
 from tests.chaos.linearizability.porcupine_checker import check_with_porcupine
-from tests.chaos.linearizability.search import Operation, Status, check_linearizable
+from tests.chaos.linearizability.search import UNANSWERED, Operation, Status, check_linearizable
 from tests.unit.chaos.test_key_history import HONEST, KEY, LIES, Story, operations
 from tests.unit.chaos.test_key_model import STEPS, World, take
 
@@ -46,6 +46,18 @@ def test_a_valid_history_with_many_unanswered_calls_is_accepted() -> None:
         story.claim(1, 0).execute(2, None)
     story.read(3, False).claim(3, 0, "held", 4, 1).read(3, True)
     assert results({"lost calls": story}) == {"lost calls": Status.LINEARIZABLE}
+
+
+def test_both_checkers_remember_that_an_overtaken_session_is_not_the_holder() -> None:
+    mark = Request(Act.EXECUTE, exactly(2))
+    history = [
+        Operation(request=Request(Act.CLAIM, Sessions(1, 5)), answer=UNANSWERED, invoked=0, returned=None),
+        Operation(request=Request(Act.CLOSE, exactly(2)), answer=None, invoked=1, returned=1),
+        Operation(request=mark, answer="overtaken", invoked=2, returned=2),
+        Operation(request=mark, answer="late", invoked=3, returned=3),
+    ]
+    assert check_with_porcupine({0: history}) == {0: Status.VIOLATED}
+    assert check_linearizable(history, KeyModel()).status is Status.VIOLATED
 
 
 @given(st.lists(st.lists(operations(), max_size=6), min_size=20, max_size=20))
