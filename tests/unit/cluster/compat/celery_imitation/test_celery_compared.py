@@ -161,11 +161,16 @@ def application(door: str) -> ModuleType:
 @pytest.fixture(scope="module")
 def both() -> Iterator[tuple[ModuleType, ModuleType]]:
     state = import_module("celery._state")
+    import_module("celery.app.builtins")
+    finalizers = set(state._on_app_finalizers)
     made = application("celery"), application("quorate.celery")
     made[0].app.finalize()
-    # Otherwise Quorate warns of this shared task of the real Celery in any later test.
-    state._on_app_finalizers -= {one for one in state._on_app_finalizers if "shared_task" in one.__qualname__}
+    # Otherwise Celery adds these tasks to every later application, and Quorate warns of the shared one.
+    state._on_app_finalizers &= finalizers
     yield made
+    # With work stealing, a process can set this fixture up again, and Celery warns if any application has the name.
+    for app in state._get_active_apps():
+        app._tasks.pop("named", None)
     for one in made:
         del sys.modules[one.__name__]
 
