@@ -159,7 +159,7 @@ def look_at_0_5(client: Client, made: dict, notes: Path) -> dict:
         "behind a paused limit": states(made["vendor"]),
         "failed job": states([made["fragile"], made["after_fragile"]]),
     }
-    for subject in ("handler:part", "handler:mark_failed", "handler:double", "limit:vendor"):
+    for subject in ("handler:part", "handler:mark_failed", "limit:vendor"):
         client.resume(subject)
     repaired = client.retry_dead(made["after_fragile"], [])
     client.retry_dead(made["fragile"], [3])
@@ -168,8 +168,10 @@ def look_at_0_5(client: Client, made: dict, notes: Path) -> dict:
     found["fan-in"] = client.result(made["total"])
     found["unneeded"] = states([made["unneeded"]])
     found["repaired job"] = client.result(repaired, WITHIN_S)
-    workflows = Celery("capsule", broker="quorate://")
-    found["Celery workflows"] = [workflows.AsyncResult(made[name]).get(WITHIN_S) for name in ("chord", "replaced")]
+    if "chord" in made:  # only 0.5 and 0.6 stored workflows of the Celery imitation
+        client.resume("handler:double")
+        workflows = Celery("capsule", broker="quorate://")
+        found["Celery workflows"] = [workflows.AsyncResult(made[name]).get(WITHIN_S) for name in ("chord", "replaced")]
     found |= look_at_0_4(client, made, notes)
     found["were waiting"] = sorted({*found["were waiting"], *states(added)})
     found["runs of on_dead"] = sum(line.startswith("mark_failed ") for line in notes.read_text().splitlines())
@@ -205,6 +207,21 @@ def look_at_0_6(client: Client, made: dict, notes: Path) -> dict:
     return found
 
 
+def look_at_0_7(client: Client, made: dict, notes: Path) -> dict:
+    """This cluster has two workers, tasks that wait for a `celery worker`, and one that has failed on such a worker."""
+    found = look_at_0_6(client, made, notes)
+    result_of = import_module("capsule_app").app.AsyncResult
+    command = ["celery", "-A", "capsule_app", "worker", "-Q", "gpu", "-c", "1"]
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL) as worker:
+        try:
+            found["results of celery worker"] = [result_of(task_id).get(WITHIN_S) for task_id in made["gpu_waiting"]]
+        finally:
+            worker.terminate()
+    found["failed on celery worker"] = states_of(client, [client.find_alias(made["gpu_dead"])])
+    found["keys keep counting"] = made["last_key"] < client.submit("keep", 0).key < made["last_key"] + 10**9
+    return found
+
+
 LOOKS = {
     "0.1": look_at_0_1,
     "0.2": look_at_0_2,
@@ -212,6 +229,7 @@ LOOKS = {
     "0.4": look_at_0_4,
     "0.5": look_at_0_5,
     "0.6": look_at_0_6,
+    "0.7": look_at_0_7,
 }
 
 

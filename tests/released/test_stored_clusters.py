@@ -26,6 +26,7 @@ STORED_AT = {
     "0.4": Path("/tmp/quorate-capsule-4"),
     "0.5": Path("/tmp/quorate-capsule-5"),
     "0.6": Path("/tmp/quorate-capsule-6"),
+    "0.7": Path("/tmp/quorate-capsule-7"),
 }  # clusters remember their paths
 # Each cluster's longest delay and its idempotency key end one year after it was stored.
 YEAR_ENDS_AT = {
@@ -35,6 +36,7 @@ YEAR_ENDS_AT = {
     "0.4": datetime(2027, 12, 29, 23, 32, tzinfo=UTC),
     "0.5": datetime(2027, 12, 31, 10, 54, tzinfo=UTC),
     "0.6": datetime(2028, 1, 2, 16, 38, tzinfo=UTC),
+    "0.7": datetime(2028, 1, 5, 11, 40, tzinfo=UTC),
 }
 SINCE_0_3 = {"typed result": ["Parcel", 5, "Europe/Berlin"], "out of order": []}
 SINCE_0_4 = {
@@ -69,6 +71,13 @@ SINCE_0_6 = {
     "Celery chain": 27,
     "revoked Celery task ran": False,
     "failed Celery task": "FAILURE",
+}
+SINCE_0_7 = {
+    **{name: value for name, value in SINCE_0_6.items() if name != "Celery workflows"},
+    "fan-out is known": datetime.now(UTC) < YEAR_ENDS_AT["0.7"],
+    "results of celery worker": list(range(300, 330, 3)),
+    "failed on celery worker": ["dead"],
+    "keys keep counting": True,
 }
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
@@ -108,7 +117,8 @@ def test_a_cluster_of_0_1_opens_whole(kafka_parts: None) -> None:
 
 
 @pytest.mark.parametrize(
-    ("release", "added"), [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_4), ("0.5", SINCE_0_5), ("0.6", SINCE_0_6)]
+    ("release", "added"),
+    [("0.2", {}), ("0.3", SINCE_0_3), ("0.4", SINCE_0_4), ("0.5", SINCE_0_5), ("0.6", SINCE_0_6), ("0.7", SINCE_0_7)],
 )
 def test_a_later_cluster_opens_whole(kafka_parts: None, release: str, added: dict) -> None:
     found = opened(release, STORED_AT[release])

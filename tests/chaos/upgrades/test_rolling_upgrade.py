@@ -88,7 +88,7 @@ def assert_each_runs_once(client: Client, keys: list[int], effects: Path) -> Non
     assert {key: lines for key, lines in runs.items() if len(lines) > 1} == {}
 
 
-@pytest.mark.parametrize("release", ["0.4", "0.5", "0.6"])
+@pytest.mark.parametrize("release", ["0.4", "0.6", "0.7"])
 def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollback(
     release: str, members: list[VersionedNode], tmp_path: Path
 ) -> None:
