@@ -79,7 +79,7 @@ def of_layout(directory: Path, workers: int, share: float) -> Figures:
     """Measure a new cluster and broker. Without `workers`, the voters run the handler."""
     (counts := directory / "counts").mkdir(parents=True)
     variables = secure(directory / "certs")
-    variables |= {"QUORATE_ACKS": "all", "BENCH_COUNTS": str(counts), "BENCH_SLOTS": str(SLOTS // VOTERS)}
+    variables |= {"BENCH_COUNTS": str(counts), "BENCH_SLOTS": str(SLOTS // VOTERS)}
 
     def prepare(nodes: Sequence[dict[str, Any]]) -> None:
         for node in nodes:

@@ -168,9 +168,7 @@ def on_redis(stack: ExitStack, directory: Path) -> Queues:
 def on_voters(stack: ExitStack, directory: Path, kafka: str) -> Queues:
     """Start three voters for one row. Raises `RuntimeError` if their topics lack replicas."""
     nodes = directory / "nodes"
-    up = stack.enter_context(
-        running_cluster(nodes, (), kafka, environment={"QUORATE_ACKS": "all"}, prepare=lambda _: remove_handlers(nodes))
-    )
+    up = stack.enter_context(running_cluster(nodes, (), kafka, prepare=lambda _: remove_handlers(nodes)))
     if short := [each.topic for each in survey(kafka, up.prefix, nodes=len(up.nodes)) if each.copies < REPLICAS]:
         raise RuntimeError(f"the topics {', '.join(short)} have fewer than {REPLICAS} replicas")
     return Queues(

@@ -7,7 +7,7 @@ whose name ends in `_s` takes a duration.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import MISSING, Field, fields
 from functools import wraps
 from inspect import Parameter, Signature, signature
@@ -15,7 +15,7 @@ from typing import Annotated, Any, cast, get_type_hints
 
 import typer
 
-from quorate.cluster.cli.outcome import duration_option
+from quorate.cluster.cli.outcome import EXIT_REFUSED, duration_option, error_exit
 
 Command = Callable[..., None]
 
@@ -36,14 +36,35 @@ def expanding(name: str, parameters: Collection[Parameter], build: Callable[...,
     return derive
 
 
-def with_options_of(settings: type) -> Callable[[Command], Command]:
-    """Turn `command(settings, ...)` into a command with an option per field, followed by its own parameters."""
-    option_fields = [field for field in fields(settings) if "help" in field.metadata]
+def with_options_of(settings: type, removed: Mapping[str, str] | None = None) -> Callable[[Command], Command]:
+    """Turn `command(settings, ...)` into a command with an option per field, followed by its own parameters.
+
+    `removed` has the switches that no longer exist, with the reason. Giving one is an error that states the reason.
+    """
+    option_fields, reasons = [field for field in fields(settings) if "help" in field.metadata], removed or {}
 
     def build(**options: Any) -> Any:
+        for name, why in reasons.items():
+            if options[name] is not None:
+                message = f"remove {_flag(name)}, {_variable(name)} or the setting {name}: {why}"
+                raise error_exit(message, EXIT_REFUSED)
         return settings(**{field.name: _value(field, options[field.name]) for field in option_fields})
 
-    return expanding("settings", list(_parameters(option_fields, get_type_hints(settings))), build)
+    parameters = [*_parameters(option_fields, get_type_hints(settings)), *map(_hidden_switch, reasons)]
+    return expanding("settings", parameters, build)
+
+
+def _flag(name: str) -> str:
+    return f"--{name.replace('_', '-')}"
+
+
+def _variable(name: str) -> str:
+    return f"QUORATE_{name.upper()}"
+
+
+def _hidden_switch(name: str) -> Parameter:
+    option = typer.Option(_flag(name), envvar=_variable(name), hidden=True)
+    return Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[bool | None, option])
 
 
 def _parameters(option_fields: list[Field[Any]], hints: dict[str, Any]) -> Iterator[Parameter]:
@@ -52,10 +73,9 @@ def _parameters(option_fields: list[Field[Any]], hints: dict[str, Any]) -> Itera
         hint, default = hints[field.name], field.default
         if isinstance(default, tuple):
             hint, default = str, ",".join(default)
-        flag = f"--{field.name.replace('_', '-')}"
-        variable, help = field.metadata.get("env", f"QUORATE_{field.name.upper()}"), field.metadata["help"]
+        variable, help = field.metadata.get("env", _variable(field.name)), field.metadata["help"]
         make_option: Callable[..., Any] = duration_option if field.name.endswith("_s") else typer.Option
-        option = make_option(flag, envvar=variable, help=help)
+        option = make_option(_flag(field.name), envvar=variable, help=help)
         yield Parameter(
             field.name,
             Parameter.KEYWORD_ONLY,

@@ -26,6 +26,8 @@ from quorate.executor.internal_api import LogForm, UnreadableFile, read_text_fil
 RESULT_TTL_S = 86_400.0  # a result that is not fetched within a day is rarely fetched at all
 QUEUES_NEED_APP = "--celery-queues needs --celery-app: name the application, as in `celery -A`"
 YEAR_S = 366 * 86_400.0
+# The switches that the previous release had, and why they are gone. A node that is given one refuses to start.
+REMOVED_SWITCHES = {"strict_takeover": "a takeover now always needs --take-over-topics or `quorate ledger restore`"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,16 +105,11 @@ class NodeSettings:
         "",
         "Take over the topics of a stopped cluster and run its tasks. The value is the token from the error message.",
     )
-    strict_takeover: bool = option(
-        False,
-        "Never take over another cluster's topics only because its addresses match. A takeover then needs "
-        "--take-over-topics, except after `quorate ledger restore`.",
-    )
     name: str = option("", "Name of this node in logs, commands and the web UI. Default: derived from --listen.")
     acks: str = option(
-        "1",
-        "Kafka acknowledgments required before a submit returns: 1 (the partition leader) or all (all "
-        "in-sync replicas). With 1, a broker failure can lose accepted tasks.",
+        "all",
+        "Kafka acknowledgments required before a submit returns: all (all in-sync replicas) or 1 (the partition "
+        "leader). With 1, the failure or restart of a broker can lose accepted tasks.",
         one_of=("1", "all"),
     )
     workers: int | None = option(

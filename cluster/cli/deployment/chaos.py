@@ -54,7 +54,8 @@ def chaos(
         ),
     ] = "",
     acks: Annotated[
-        Acks | None, typer.Option(help="Kafka acknowledgments required for a submit, as in `quorate node`. Default: 1.")
+        Acks | None,
+        typer.Option(help="Kafka acknowledgments required for a submit, as in `quorate node`. Default: all."),
     ] = None,
     config: Annotated[
         Path | None,

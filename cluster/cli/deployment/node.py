@@ -33,7 +33,7 @@ from quorate.cluster.values.configuration.environment import misspelling_warning
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 from quorate.cluster.values.errors import QuorateError, SettingsError
-from quorate.cluster.values.settings import NodeSettings, read_settings
+from quorate.cluster.values.settings import REMOVED_SWITCHES, NodeSettings, read_settings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.cluster.watched_thread import report_thread_crashes
 from quorate.executor.internal_api import LogForm
@@ -69,7 +69,7 @@ def _read_config(context: typer.Context, path: Path | None) -> Path | None:
     return path
 
 
-@with_options_of(NodeSettings)
+@with_options_of(NodeSettings, REMOVED_SWITCHES)
 def node(
     settings: NodeSettings,
     context: typer.Context,

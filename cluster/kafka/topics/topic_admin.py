@@ -147,7 +147,7 @@ def repair_topics(
     topics: Sequence[str],
     *,
     if_present: Sequence[str] = (),
-    acks: str = "1",
+    acks: str = "all",
     dry_run: bool = False,
     timeout_s: float = 8.0,
 ) -> int:

@@ -121,7 +121,7 @@ def ownership_error(settings: NodeSettings) -> str:
     is_certain &= not (ledger is None and owner is not None and is_minority(owner, members))  # it would join instead
     facts = settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics
     may_be_restored = not is_certain or is_restored(settings.data_dir)
-    return takeover_refusal(*facts, is_strict=settings.strict_takeover, is_restored=may_be_restored)
+    return takeover_refusal(*facts, is_restored=may_be_restored)
 
 
 def _stored_ledger(directory: Path) -> StoredLedger | None:

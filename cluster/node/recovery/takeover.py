@@ -3,10 +3,9 @@
 An *owner record* in Kafka says which cluster uses the topics with a given prefix. A cluster's identity is stored in its
 ledger, so a cluster that has lost its ledger no longer matches the record.
 
-A takeover is allowed in three cases:
+A takeover runs paused tasks and forgets schedules and idempotency keys, and an empty data directory may only be a volume
+that was not mounted. So it always needs an operator's decision, in one of two forms:
 
-- The voters have addresses of the recorded owner, and include a quorum of its voters. This is how a cluster recovers
-  from a lost ledger: it starts again with empty data directories. `--strict-takeover` disables this case.
 - The operator has restored a ledger at an address of the recorded owner.
 - The operator passes `--take-over-topics` with a token that names the current owner record. The takeover writes a new
   record, so a token that is left in a configuration file cannot cause a second takeover.
@@ -22,10 +21,10 @@ from quorate.cluster.values.formats.owner_record import Owner
 
 UNOWNED = "unowned"  # the token for used topics without an owner record, as version 0.1 left them
 NODES_SHOWN = 5
-STRICT = " Its addresses match this cluster's, but --strict-takeover is set."
-MINORITY = (
-    " Its addresses match this cluster's, but this cluster lacks a quorum of its voters: to rejoin them, restart this "
-    "node with an empty data directory."
+AT_SAME_ADDRESSES = (
+    "That cluster had this node's address, but this node's data directory has another ledger. Check --data-dir and that "
+    "its volume is mounted. If other voters still have the ledger, restart this node with an empty data directory; if a "
+    "backup has it, use `quorate ledger restore`. If this is a new cluster, give it a different --prefix."
 )
 
 
@@ -64,31 +63,17 @@ def is_minority(owner: Owner, members: Collection[str]) -> bool:
 
 
 def takeover_refusal(
-    prefix: str,
-    owner: Owner | None,
-    members: Collection[str],
-    host: str,
-    token: str,
-    *,
-    is_strict: bool = False,
-    is_restored: bool = False,
+    prefix: str, owner: Owner | None, members: Collection[str], host: str, token: str, *, is_restored: bool
 ) -> str:
-    """Return why this cluster may not take over used topics, or "" if it may.
-
-    `token` is `--take-over-topics`, and `is_strict` is `--strict-takeover`.
-    """
-    if token == token_of(owner):
+    """Return why this cluster may not take over used topics, or "" if it may. `token` is `--take-over-topics`."""
+    has_same_addresses = owner is not None and is_same_deployment(owner, members, host)
+    if token == token_of(owner) or (has_same_addresses and is_restored):
         return ""
-    despite_addresses = ""
-    if owner is not None and is_same_deployment(owner, members, host):
-        if is_restored or not (is_strict or is_minority(owner, members)):
-            return ""
-        despite_addresses = STRICT if is_strict else MINORITY
     outdated = f" The given --take-over-topics {token} does not name the current owner." if token else ""
+    advice = AT_SAME_ADDRESSES if has_same_addresses else "Give this cluster a different --prefix."
     return (
-        f"{_owner_text(prefix, owner)}.{despite_addresses}{outdated} Give this cluster a different --prefix. "
-        "To run the other cluster's tasks here instead, stop it permanently and start every node with "
-        f"--take-over-topics {token_of(owner)}"
+        f"{_owner_text(prefix, owner)}.{outdated} {advice} To run the other cluster's tasks here without its ledger, "
+        f"stop it permanently and start every node with --take-over-topics {token_of(owner)}"
     )
 
 

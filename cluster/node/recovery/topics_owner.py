@@ -4,11 +4,9 @@ Each cluster has a random *identity*, which is stored in its ledger (`KeyService
 the addresses of its nodes to a Kafka topic, the *owner topic*, as the *owner record*. Its running nodes also send a
 heartbeat through Kafka, which shows other clusters that the topics are in use.
 
-If a starting node finds another identity in the owner record, `node/recovery/takeover.py` tells two cases apart:
-
-- Two clusters were given the same topic prefix. The node exits.
-- This cluster has lost its ledger, and *takes over* the topics. It rebuilds the ledger from Kafka (`ledger_rebuild.py`)
-  and only then writes a new owner record, so an interrupted takeover starts again.
+A starting node that finds another identity in the owner record exits, unless an operator has decided that its cluster
+*takes over* the topics (`takeover.py`). It then rebuilds the ledger from Kafka (`ledger_rebuild.py`), and only afterward
+writes a new owner record, so an interrupted takeover starts again.
 
 A ledger with the right identity may still be an old copy, which `rollback.py` deals with.
 """
@@ -165,7 +163,7 @@ class TopicOwnership:
     def await_takeover(self, timeout_s: float) -> None:
         """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
 
-        Call this before adding a voter. A cluster may take over automatically only if the old owner record lists all of
+        Call this before adding a voter. A restored cluster may take over only if the old owner record lists all of
         its voters, so adding a voter too early would prevent the takeover.
         """
         if not self.is_confirmed.wait(timeout_s):
@@ -274,9 +272,7 @@ class TopicOwnership:
         """
         settings, members = self._settings, self._ledger.members()
         facts = (settings.prefix, owner, members, host_if_loopback(members), settings.take_over_topics)
-        refusal = takeover_refusal(
-            *facts, is_strict=settings.strict_takeover, is_restored=is_restored(settings.data_dir)
-        )
+        refusal = takeover_refusal(*facts, is_restored=is_restored(settings.data_dir))
         if refusal and settings.listen not in members and not takeover_refusal(*facts, is_restored=True):
             self._await_voters()  # only a voter's data directory shows whether the ledger was restored
             return

@@ -5,13 +5,16 @@ from __future__ import annotations
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from quorate import Client, TaskDead
+from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.node import Node
+from quorate.cluster.node.recovery.takeover import token_of
 from quorate.cluster.node.topics import deletion_audit
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.log.topics import delay_group, delay_topics
@@ -24,7 +27,7 @@ from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 
-Start = Callable[[], tuple[Node, Client]]
+Start = Callable[..., tuple[Node, Client]]
 
 
 @pytest.fixture
@@ -34,8 +37,8 @@ def start(kafka: str, topic_prefix: str, tmp_path: Path) -> Iterator[Start]:
     options = {"handlers": (handlers.__name__,), "data_dir": tmp_path / "node", "history_mb": 0}
     settings = NodeSettings(listen=listen, api=api, kafka=kafka, prefix=topic_prefix, **options)
 
-    def started() -> tuple[Node, Client]:
-        node = Node(settings)
+    def started(**changes) -> tuple[Node, Client]:
+        node = Node(replace(settings, **changes))
         stack.callback(node.stop, 0.0)
         node.start()
         until(lambda: node.view().ready, "the node is ready", WITHIN_S)
@@ -50,7 +53,7 @@ def start(kafka: str, topic_prefix: str, tmp_path: Path) -> Iterator[Start]:
 
 
 def test_a_lost_ledger_gets_its_retries_back_and_fails_the_dependents_of_lost_outcomes(
-    start: Start, tmp_path: Path
+    start: Start, kafka: str, topic_prefix: str, tmp_path: Path
 ) -> None:
     node, client = start()
     (broken := tmp_path / "broken").touch()
@@ -64,7 +67,7 @@ def test_a_lost_ledger_gets_its_retries_back_and_fails_the_dependents_of_lost_ou
     node.stop(WITHIN_S)
     shutil.rmtree(tmp_path / "node")
 
-    _, client = start()
+    _, client = start(take_over_topics=token_of(TopicOwner(kafka, topic_prefix).read()))
     assert client.options(after=part).submit(after_keys).result(WITHIN_S) == [retry]
     client.options(key=old_key, delay_s=HOUR_S).submit(after_part, 3)
     late = client.options(after=old_key).submit(after_keys)

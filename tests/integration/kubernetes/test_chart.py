@@ -157,7 +157,6 @@ def test_releases_share_neither_topics_nor_cluster_scoped_names():
     for release, namespace in (("quorate", "shop"), ("quorate", "staging"), ("mail", "shop")):
         resources = render(EXAMPLE, release=release, namespace=namespace)
         [options] = [options_of(each) for (kind, _), each in resources.items() if kind == "StatefulSet"]
-        assert "--strict-takeover" in options
         prefixes.add(options["--prefix"].replace("$(VOTERS_NAMESPACE)", namespace))
         policies |= {name for kind, name in resources if kind == "ValidatingAdmissionPolicy"}
     assert len(prefixes) == len(policies) == 3

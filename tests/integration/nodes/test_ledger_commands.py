@@ -84,9 +84,8 @@ def test_after_a_restore_an_ordered_task_does_not_wait_for_a_finished_predecesso
         client.wait([unknown_to_backup], WITHIN_S)
 
 
-def test_with_strict_takeover_only_a_restored_cluster_gets_its_topics_back(tmp_path: Path, clusters: Clusters) -> None:
-    strict = {"QUORATE_STRICT_TAKEOVER": "1"}
-    cluster = clusters.start(3, HANDLERS, env=strict)
+def test_only_a_restored_cluster_gets_its_topics_back(tmp_path: Path, clusters: Clusters) -> None:
+    cluster = clusters.start(3, HANDLERS)
     first, *others = nodes = cluster.nodes
     api = cluster.addresses
 
@@ -101,7 +100,7 @@ def test_with_strict_takeover_only_a_restored_cluster_gets_its_topics_back(tmp_p
     saved = commands.run("ledger", "save", tmp_path, "--api", api)
     assert saved.returncode == 0, saved.stderr
     lose_all_disks()
-    with pytest.raises(LocalClusterError, match="--strict-takeover is set"):
+    with pytest.raises(LocalClusterError, match="its volume is mounted"):
         cluster.up()
     lose_all_disks()
     # When all nodes start together after a restore

@@ -87,7 +87,10 @@ def test_keys_stay_unique_through_two_restores_of_one_backup_and_a_lost_ledger(s
         saved = site.new_key()
         site.first.stop()
         shutil.rmtree(site.first.data_dir)
-        site.restore(backup) if has_backup else site.first.start()
+        if has_backup:
+            site.restore(backup)
+        else:
+            site.first.start(options=["--take-over-topics", site.first.refusal().split()[-1]])
 
         late = site.client.options(key=saved, delay_s=3600).submit("echo", "late")
         assert site.new_key() > saved

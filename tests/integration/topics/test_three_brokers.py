@@ -63,7 +63,6 @@ def test_topics_get_three_replicas_even_if_one_broker_starts_first(
 def test_no_task_is_lost_when_a_broker_dies(
     trio: Trio, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
 ) -> None:
-    monkeypatch.setenv("QUORATE_ACKS", "all")
     for broker in trio.brokers:
         broker.start()
     effects = tmp_path / "effects"

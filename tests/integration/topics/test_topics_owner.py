@@ -191,8 +191,10 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
     psutil.Process(node["pid"]).kill()
     lost.down()
     shutil.rmtree(node["data_dir"])
+    [token] = re.findall(r"--take-over-topics (\S+)", refusal_of(lost))
+    assert not any((effects / str(key)).exists() for key in waiting)
     # When
-    started = commands.run("up", "--dir", lost.directory)
+    started = commands.run("up", "--dir", lost.directory, "--take-over-topics", token)
     assert started.returncode == 0, started.stderr
     status = commands.run("status", "--dir", lost.directory)
     assert status.returncode == 0

@@ -43,8 +43,6 @@ container:
     - --data-dir=/data/ledger
     - {{ printf "--kafka=%s" (join "," .Values.kafka.brokers) | quote }}
     - --prefix={{ .Values.kafka.prefix | default (printf "$(VOTERS_NAMESPACE).%s" (include "quorate.name" .)) }}
-    - --strict-takeover
-    - --acks=all
     - --tls-dir=/etc/quorate/tls
     - --api-tls
     - --api-tokens=/etc/quorate/tokens/tokens

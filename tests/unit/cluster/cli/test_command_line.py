@@ -36,6 +36,7 @@ NODE = ["node", "--listen", "h:1", "--kafka", "h:2", "--handlers", "m", "--data-
         (["nodes", "--dir", "empty"], "quorate up"),
         (["down", "--dir", "empty"], "quorate up"),
         ([*NODE, "--acks", "2"], "--acks"),
+        ([*NODE, "--strict-takeover"], "remove --strict-takeover, QUORATE_STRICT_TAKEOVER or the setting"),
         ([*NODE, "--api", "h:1"], "--listen"),
         ([*NODE, "--prefix", "a b"], "--prefix"),
         ([*NODE, "--peers", "nonsense"], "--peers"),

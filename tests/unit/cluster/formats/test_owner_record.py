@@ -49,14 +49,10 @@ def test_a_change_of_nodes_keeps_what_is_known_about_a_lost_ledger() -> None:
 
 
 @pytest.mark.parametrize(
-    ("owner", "members", "host", "is_allowed"),
+    ("owner", "members", "host", "is_recorded"),
     [
         (PRODUCTION, ["a:1", "b:1", "c:1"], "", True),
-        (PRODUCTION, ["b:1"], "", False),  # the other two may still have the ledger
-        (PRODUCTION, ["a:1", "b:1"], "", True),
-        (PRODUCTION._replace(voters=("b:1",)), ["b:1"], "", True),
-        (PRODUCTION._replace(voters=("b:1",)), ["a:1", "c:1"], "", False),
-        (PRODUCTION._replace(voters=("a:1", "b:1")), ["b:1"], "", False),
+        (PRODUCTION, ["b:1"], "", True),
         (PRODUCTION, ["a:1", "x:1", "y:1"], "", False),
         (PRODUCTION._replace(nodes=("localhost:1",), host="one"), ["localhost:1"], "one", True),
         (PRODUCTION._replace(nodes=("localhost:1",), host="one"), ["localhost:1"], "another", False),
@@ -65,16 +61,19 @@ def test_a_change_of_nodes_keeps_what_is_known_about_a_lost_ledger() -> None:
         (None, ["a:1"], "", False),
     ],
 )
-def test_only_the_same_deployment_takes_over_without_a_token(
-    owner: Owner | None, members: list[str], host: str, is_allowed: bool
+def test_a_takeover_needs_the_token_or_a_restore_at_a_recorded_address(
+    owner: Owner | None, members: list[str], host: str, is_recorded: bool
 ) -> None:
-    why = takeover_refusal("shop", owner, members, host, "")
-    assert why == "" if is_allowed else why.endswith(f"--take-over-topics {token_of(owner)}")
-    assert takeover_refusal("shop", owner, members, host, token_of(owner)) == ""
+    facts = ("shop", owner, members, host)
+    why = takeover_refusal(*facts, "", is_restored=False)
+    assert why.endswith(f"--take-over-topics {token_of(owner)}")
+    assert ("its volume is mounted" in why) == is_recorded
+    assert takeover_refusal(*facts, "", is_restored=True) == ("" if is_recorded else why)
+    assert takeover_refusal(*facts, token_of(owner), is_restored=False) == ""
 
 
 def test_a_token_does_not_work_again_after_the_owner_has_taken_its_topics_back() -> None:
-    why = takeover_refusal("shop", PRODUCTION._replace(offset=2), ["x:1"], "", token_of(PRODUCTION))
+    why = takeover_refusal("shop", PRODUCTION._replace(offset=2), ["x:1"], "", token_of(PRODUCTION), is_restored=False)
     assert "does not name the current owner" in why
     assert "nodes a:1, b:1, c:1" in why
 
@@ -83,17 +82,6 @@ def test_a_token_does_not_work_again_after_the_owner_has_taken_its_topics_back()
 def test_a_queued_task_is_never_taken_for_one_that_had_ended(ranges_max: int, ended: list[int]) -> None:
     loss = LedgerLoss(5, 11, covering_ranges([2, 3, 5, 9], ranges_max))
     assert [key for key in range(1, 14) if loss.had_ended(key)] == ended
-
-
-def test_a_strict_takeover_needs_the_token_even_at_the_same_addresses() -> None:
-    facts = ("shop", PRODUCTION, PRODUCTION.nodes, PRODUCTION.host)
-    assert takeover_refusal(*facts, "") == takeover_refusal(*facts, token_of(PRODUCTION), is_strict=True) == ""
-    assert "--strict-takeover is set" in takeover_refusal(*facts, "", is_strict=True)
-
-
-def test_a_restored_ledger_needs_only_one_of_the_recorded_addresses() -> None:
-    assert takeover_refusal("shop", PRODUCTION, ["b:1"], "", "", is_strict=True, is_restored=True) == ""
-    assert takeover_refusal("shop", PRODUCTION, ["x:1"], "", "", is_restored=True)
 
 
 def test_the_ceiling_outlasts_older_versions_and_takeovers_but_the_progress_belongs_to_one_ledger() -> None:
