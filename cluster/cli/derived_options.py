@@ -63,7 +63,7 @@ def _variable(name: str) -> str:
 
 
 def _hidden_switch(name: str) -> Parameter:
-    option = typer.Option(_flag(name), envvar=_variable(name), hidden=True)
+    option = typer.Option(_flag(name), envvar=_variable(name), hidden=True, help="Removed.")
     return Parameter(name, Parameter.KEYWORD_ONLY, default=None, annotation=Annotated[bool | None, option])
 
 

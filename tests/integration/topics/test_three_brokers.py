@@ -60,9 +60,7 @@ def test_topics_get_three_replicas_even_if_one_broker_starts_first(
 
 
 @pytest.mark.alone
-def test_no_task_is_lost_when_a_broker_dies(
-    trio: Trio, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, clusters: Clusters
-) -> None:
+def test_no_task_is_lost_when_a_broker_dies(trio: Trio, tmp_path: Path, clusters: Clusters) -> None:
     for broker in trio.brokers:
         broker.start()
     effects = tmp_path / "effects"
