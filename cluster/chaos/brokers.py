@@ -1,8 +1,7 @@
 """Runs the Kafka brokers of a chaos run and injects their faults.
 
-The first broker is also the controller, which elects partition leaders. If the nodes run with `--acks 1`, a submit
-succeeds once one broker has the record. A broker that dies while the others are paused therefore loses its unreplicated
-records.
+The first broker is also the controller, which elects partition leaders. A broker that dies while the others are
+paused loses its unreplicated records, which no submit may have relied on.
 """
 
 from __future__ import annotations
@@ -24,8 +23,7 @@ from quorate.cluster.local.processes import send_signal
 MULTI_BROKER_PROPERTIES = {
     "offsets.topic.replication.factor": "3",
     "transaction.state.log.replication.factor": "3",
-    # Otherwise Kafka moves leadership back every five minutes. That also loses records written with acks=1, at times
-    # that are unknown to the checks after the run.
+    # Otherwise Kafka moves leadership back every five minutes, at times that are unknown to the checks after the run.
     "auto.leader.rebalance.enable": "false",
 }
 QUOTA = "producer_byte_rate"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from quorate.cluster.chaos.checking.history import History, InjectedFault, TaskType
 from quorate.cluster.chaos.checking.leaks import excessive_resource_use
-from quorate.cluster.chaos.checking.queries import is_settled, keys_at_risk
+from quorate.cluster.chaos.checking.queries import is_settled
 from quorate.cluster.chaos.load.dead_retries import DeadRetries
 from quorate.cluster.chaos.load.limits_and_schedule import end_schedule, release_backlog
 from quorate.cluster.chaos.load.submitter import Submitter
@@ -43,9 +43,7 @@ def await_recovery(
     accepts_submits = submitter.stop(max(0.0, deadline - time.monotonic()))
     if submitter.is_user_task_refused:
         raise Refused(submitter.refused)
-    # With `acks=1`, a broker failover may lose acknowledged tasks. Do not wait for those.
-    at_risk = keys_at_risk(submitter.accepted, faults)
-    task_types = {submit.key: submit.task_type for submit in submitter.accepted if submit.key not in at_risk}
+    task_types = {submit.key: submit.task_type for submit in submitter.accepted}
     with Client(sandbox.addresses, timeout_s=CLIENT_TIMEOUT_S) as client:
         states = _await_settled(client, task_types, deadline)
         unsettled = _unsettled(task_types, states)
@@ -71,7 +69,6 @@ def await_recovery(
         cancelled=submitter.cancelled,
         committed_orders=sandbox.orders.committed,
         rolled_back_orders=sandbox.orders.rolled_back,
-        outbox_times=sandbox.orders.outbox_times(),
         concurrency_limit=LIMIT,
         dead_retries=len(dead_retries.new_keys),
         backlog_released_s=backlog_released_s,

@@ -16,7 +16,7 @@ from quorate.cluster.chaos.checking.availability import CANCEL, covered_calls
 from quorate.cluster.chaos.checking.checkers import Violation
 from quorate.cluster.chaos.checking.history import History
 from quorate.cluster.chaos.checking.invariants import check_invariants, title_of
-from quorate.cluster.chaos.checking.measurements import count_lost_in_failovers, count_released_backlog, recovery_times
+from quorate.cluster.chaos.checking.measurements import count_released_backlog, recovery_times
 from quorate.cluster.chaos.run import RunConfig
 
 VIOLATIONS_SHOWN = 5
@@ -58,7 +58,6 @@ class RunResult:
             "maintenance": dict(Counter(fault.maintenance for fault in self.history.faults if fault.maintenance)),
             "submits": dict(Counter(submit.task_type.value for submit in self.history.accepted)),
             "tasks": dict(Counter(state.value for state in self.history.states.values())),
-            "lost_with_brokers": count_lost_in_failovers(self.history),
             "offset_samples": len(self.history.offset_samples),
             "released_backlog": count_released_backlog(self.history),
             "dead_retries": self.history.dead_retries,
@@ -99,11 +98,6 @@ class RunResult:
             lines.append(f"backlog: {values['released_backlog']} rate-limited tasks waited until the faults were over")
         if values["dead_retries"]:
             lines.append(f"dead-letter queue: {values['dead_retries']} tasks were retried")
-        if values["lost_with_brokers"]:
-            lines.append(
-                f"{values['lost_with_brokers']} tasks were lost in a broker failover, which `--acks 1` allows; "
-                "use `--acks all` to prevent this"
-            )
         if values["recovery_p50_s"] is not None:
             lines.append(
                 f"recovery time: p50 {values['recovery_p50_s']:.1f} s, maximum {values['recovery_longest_s']:.1f} s "

@@ -29,7 +29,7 @@ from quorate.cluster.chaos.checking.history import History, InjectedFault
 from quorate.cluster.chaos.checking.leaks import leftover_processes
 from quorate.cluster.chaos.checking.offset_sampler import OffsetSampler
 from quorate.cluster.chaos.checking.witness import Witness
-from quorate.cluster.chaos.injection.faults import FailOver, Fault, SetClock, TargetUnavailable
+from quorate.cluster.chaos.injection.faults import Fault, SetClock, TargetUnavailable
 from quorate.cluster.chaos.injection.kinds import KINDS, MULTI_BROKER_KINDS
 from quorate.cluster.chaos.injection.machines import SimulatedMachines
 from quorate.cluster.chaos.injection.maintenance import maintain
@@ -274,8 +274,7 @@ def _inject_faults(
         )
         try:
             injected = _inject_with_maintenance(planned, kinds[planned.kind], names, sandbox)
-            may_lose = run_config.settings.acks == "1" and isinstance(kinds[planned.kind], FailOver)
-            faults.append(replace(injected, may_lose=may_lose))
+            faults.append(injected)
             if injected.trouble:
                 progress(f"           no further faults will be injected: {injected.trouble}")
                 break

@@ -2,8 +2,6 @@
 
 The checkers trust effects more than the cluster. They use the task states that the cluster reports only where effects
 cannot answer the question, such as whether a task has finished.
-
-With `--acks 1`, a Kafka broker failover is allowed to lose tasks. `durable_submits` leaves those tasks out.
 """
 
 from __future__ import annotations
@@ -17,12 +15,11 @@ from itertools import chain, pairwise
 from quorate.cluster.chaos.checking.history import AcceptedSubmit, Effect, History, TaskType
 from quorate.cluster.chaos.checking.queries import (
     MAY_HAVE_NO_EFFECT,
-    durable_submits,
+    distinct_submits,
     executed_orders,
     first_effect_times,
     is_settled,
     keys_with_effects,
-    orders_at_risk,
 )
 from quorate.cluster.values.task import TaskState
 from quorate.executor import Guarantee
@@ -49,7 +46,7 @@ def find_lost(history: History) -> Iterable[Violation]:
     or does not know them.
     """
     with_effects = keys_with_effects(history)
-    for submit in durable_submits(history):
+    for submit in distinct_submits(history):
         state, is_lost = history.states.get(submit.key, TaskState.UNKNOWN), submit.key not in with_effects
         if submit.task_type in (TaskType.USER_HANDLER, TaskType.RETRIED):
             is_lost = state is TaskState.UNKNOWN  # their own checkers count the effects
@@ -68,7 +65,7 @@ def find_premature_commits(history: History) -> Iterable[Violation]:
     sample's `open_keys`.
     """
     samples, first_run = history.offset_samples, first_effect_times([*history.effects, *history.transfers])
-    for submit in durable_submits(history):
+    for submit in distinct_submits(history):
         # Every sample that was taken entirely between the submit and the first effect must contain the key.
         first = bisect_right(samples, submit.accepted_s, key=lambda sample: sample.began_s)
         stop = bisect_right(samples, first_run.get(submit.key, math.inf), key=lambda sample: sample.ended_s)
@@ -131,7 +128,7 @@ def find_duplicate_remote_effects(history: History) -> Iterable[Violation]:
 def find_wrong_dead_retries(history: History) -> Iterable[Violation]:
     """Find tasks that did not take effect exactly once, together with their retries from the dead-letter queue."""
     counts = Counter(effect.number for effect in history.effects if effect.task_type is TaskType.RETRIED)
-    for submit in durable_submits(history):
+    for submit in distinct_submits(history):
         if submit.task_type is TaskType.RETRIED and (count := counts[submit.number]) != 1:
             yield Violation(f"task {submit.key} and its retries took effect {count} times", submit.key)
 
@@ -249,7 +246,7 @@ def find_wrong_orders(history: History) -> Iterable[Violation]:
     which the task is submitted.
     """
     ran = executed_orders(history)
-    for number in history.committed_orders - ran - orders_at_risk(history):
+    for number in history.committed_orders - ran:
         yield Violation(f"order {number} was committed, but its task never ran")
     for number in ran & history.rolled_back_orders:
         yield Violation(f"the task of order {number} ran, although the order was rolled back")
@@ -290,7 +287,7 @@ def find_recovery_failures(history: History) -> Iterable[Violation]:
     for fault in history.faults:
         if fault.trouble:
             yield Violation(f"{fault.kind} ({', '.join(fault.names)}): {fault.trouble}")
-    for submit in durable_submits(history):
+    for submit in distinct_submits(history):
         state = history.states.get(submit.key, TaskState.UNKNOWN)
         if not is_settled(submit.task_type, state):
             why = history.explanations.get(submit.key, "")

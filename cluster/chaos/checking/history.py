@@ -105,7 +105,6 @@ class InjectedFault:
         names: The affected nodes, or the affected remote worker.
         trouble: What went wrong while injecting or ending the fault.
         clock_off_s: The maximum clock error that the fault caused.
-        may_lose: Whether it may lose acknowledged tasks, as a broker failover does with `--acks 1`.
         maintenance: The operator action that ran concurrently, until `maintenance_ended_s`.
         is_one_machine: Whether it took at most one node away, and left the others and Kafka alone.
     """
@@ -116,7 +115,6 @@ class InjectedFault:
     ended_s: float
     trouble: str = ""
     clock_off_s: float = 0.0
-    may_lose: bool = False
     maintenance: str = ""
     maintenance_ended_s: float = 0.0
     is_one_machine: bool = False
@@ -179,7 +177,6 @@ class History:
         schedule_firings: How often the schedule fired according to the cluster, or None if that could not be read.
         cancelled: The keys that the cluster reported as cancelled before they started.
         committed_orders, rolled_back_orders: Order numbers, by the outcome of their database transaction.
-        outbox_times: By order number, when its task was written to the outbox and when it was relayed to the cluster.
         concurrency_limit: How many tasks of the type `LIMITED` may run concurrently.
         leaks: Descriptions of leaked resources.
         offset_samples: The samples of which tasks a crash would have redelivered, oldest first.
@@ -208,7 +205,6 @@ class History:
     cancelled: Set[int] = frozenset()
     committed_orders: Set[int] = frozenset()
     rolled_back_orders: Set[int] = frozenset()
-    outbox_times: Mapping[int, tuple[float, float]] = field(default_factory=dict)
     concurrency_limit: int = 0
     leaks: Sequence[str] = ()
     offset_samples: Sequence[OffsetSample] = ()

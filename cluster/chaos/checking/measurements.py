@@ -7,14 +7,7 @@ from bisect import bisect_right
 from itertools import accumulate
 
 from quorate.cluster.chaos.checking.history import History, TaskType
-from quorate.cluster.chaos.checking.queries import (
-    MAY_HAVE_NO_EFFECT,
-    executed_orders,
-    first_effect_times,
-    keys_at_risk,
-    keys_with_effects,
-    orders_at_risk,
-)
+from quorate.cluster.chaos.checking.queries import first_effect_times
 
 
 def recovery_times(history: History) -> list[float]:
@@ -51,17 +44,3 @@ def count_released_backlog(history: History) -> int:
     keys_already_run = {effect.key for effect in history.effects if effect.at_s < released_s}
     backlog = (submit for submit in history.accepted if submit.task_type is TaskType.BACKLOGGED)
     return sum(submit.accepted_s < released_s and submit.key not in keys_already_run for submit in backlog)
-
-
-def count_lost_in_failovers(history: History) -> int:
-    """Count the tasks that were lost in Kafka broker failovers, which `--acks 1` allows.
-
-    A task is *at risk* if it was submitted around the time of a failover. It counts as lost if it is at risk and has
-    no effect, although its type always leaves one.
-    """
-    must_have_effect = [submit for submit in history.accepted if submit.task_type not in MAY_HAVE_NO_EFFECT]
-    lost_keys = keys_at_risk(must_have_effect, history.faults) - keys_with_effects(history)
-    # The run also writes shop orders to a database, and each order submits one task through an outbox table. These
-    # tasks are not in `history.accepted`, so they are identified by their order number.
-    lost_orders = orders_at_risk(history) - executed_orders(history)
-    return len(lost_keys) + len(lost_orders)

@@ -1,61 +1,23 @@
-"""Answers questions about a chaos run's history, such as which tasks ran and which were allowed to be lost.
-
-With `--acks 1`, a Kafka broker acknowledges a record before it is replicated, so a broker failover may lose it. Tasks
-that were submitted around the time of such a failover are *at risk*, and losing them does not fail the run.
-"""
+"""Answers questions about a chaos run's history, such as which tasks ran."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from quorate.cluster.chaos.checking.history import AcceptedSubmit, Effect, History, InjectedFault, TaskType, Transfer
+from quorate.cluster.chaos.checking.history import AcceptedSubmit, Effect, History, TaskType, Transfer
 from quorate.cluster.values.task import Cancellation, TaskState
 
 FINAL_STATES = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
 # The effect of a `RETRIED` task may have the key of its retry.
 MAY_HAVE_NO_EFFECT = (TaskType.AT_MOST_ONCE, TaskType.CANCELLED, TaskType.USER_HANDLER, TaskType.RETRIED)
-REPLICATION_S = 1.0  # time within which a record is replicated to the other brokers
-# How long after the start of a failover the dying broker's acknowledgments can still arrive. The fault lets that broker
-# run for half a second while the others are paused, and its last responses are then still in transit.
-BROKER_DEATH_S = 2.0
 
 
-def keys_at_risk(accepted: Iterable[AcceptedSubmit], faults: Iterable[InjectedFault]) -> set[int]:
-    """Return the keys that a broker failover may have lost.
-
-    Tasks with an idempotency key, an order key or a debounce key are safe, because they are replicated before they are
-    acknowledged.
-    """
-    failover_times = [fault.began_s for fault in faults if fault.may_lose]
-    return {
-        submit.key
-        for submit in accepted
-        if submit.task_type not in (TaskType.UNIQUE, TaskType.ORDER_KEY, TaskType.DEBOUNCED)
-        and any(at_s - REPLICATION_S <= submit.accepted_s <= at_s + BROKER_DEATH_S for at_s in failover_times)
-    }
-
-
-def durable_submits(history: History) -> Iterable[AcceptedSubmit]:
-    """Return the submits that must not be lost, one per key. Submits with one idempotency key share a task key."""
-    at_risk = keys_at_risk(history.accepted, history.faults)
+def distinct_submits(history: History) -> Iterable[AcceptedSubmit]:
+    """Return the first accepted submit of each key. Submits with one idempotency key share a task key."""
     first: dict[int, AcceptedSubmit] = {}
     for submit in history.accepted:
-        if submit.key not in at_risk:
-            first.setdefault(submit.key, submit)
+        first.setdefault(submit.key, submit)
     return first.values()
-
-
-def orders_at_risk(history: History) -> set[int]:
-    """Return the numbers of the orders whose task was in the outbox around the time of a broker failover.
-
-    An *order* is a database transaction that stores a task in the outbox table. A relay process then submits the task.
-    """
-    failover_times = [fault.began_s for fault in history.faults if fault.may_lose]
-    return {
-        number
-        for number, (written_s, relayed_s) in history.outbox_times.items()
-        if any(written_s <= at_s + BROKER_DEATH_S and relayed_s >= at_s - REPLICATION_S for at_s in failover_times)
-    }
 
 
 def executed_orders(history: History) -> set[int]:

@@ -26,13 +26,6 @@ ROLLBACK_EVERY = 4  # every nth order is rolled back
 POLL_S = 0.5
 JOIN_TIMEOUT_S = 10.0
 TABLE = "outbox"
-# The relay deletes a row once its submit is acknowledged, so this trigger records the time of the acknowledgment.
-RELAYED_TRIGGER = f"""
-CREATE TRIGGER relayed AFTER DELETE ON {TABLE} BEGIN
-    UPDATE orders SET relayed_s = (julianday('now') - julianday('1970-01-01')) * 86400 WHERE task = OLD.id;
-END"""
-# Takes the order's number and the time, and links the order to the outbox row that was just inserted.
-INSERT_ORDER = f"INSERT INTO orders SELECT id, ?, ?, NULL FROM {TABLE} WHERE rowid = last_insert_rowid()"
 
 
 class Orders:
@@ -62,11 +55,7 @@ class Orders:
     def start(self) -> None:
         """Create the tables, and start the relay and the thread that writes orders."""
         with closing(sqlite3.connect(self._file)) as connection:
-            connection.execute(
-                "CREATE TABLE orders (task TEXT PRIMARY KEY, number BIGINT, written_s REAL, relayed_s REAL)"
-            )
             self._outbox.create_table(connection)
-            connection.execute(RELAYED_TRIGGER)
             connection.commit()
         self.start_relay()
         self._thread.start()
@@ -90,12 +79,6 @@ class Orders:
             if self.committed <= {effect.number for effect in read_effects() if effect.task_type is TaskType.OUTBOX}:
                 return
 
-    def outbox_times(self) -> dict[int, tuple[float, float]]:
-        """Return when each relayed order's task entered and left the outbox, by order number."""
-        with closing(self._connect()) as connection:
-            rows = connection.execute("SELECT number, written_s, relayed_s FROM orders WHERE relayed_s IS NOT NULL")
-            return {number: (written_s, relayed_s) for number, written_s, relayed_s in rows}
-
     def close(self) -> None:
         """Stop writing orders and kill the relay. Unlike `end`, this does not wait for tasks."""
         self._stopping.set()
@@ -112,7 +95,6 @@ class Orders:
                 connection.execute("BEGIN IMMEDIATE")
                 task_type, work_s = TaskType.OUTBOX.value, 0.0
                 self._outbox.submit(connection, "chaos_append", str(self._effects), task_type, number, work_s)
-                connection.execute(INSERT_ORDER, (number, time.time()))
                 if number % ROLLBACK_EVERY != 0:
                     connection.commit()
                     self.committed.add(number)

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from quorate.cluster.chaos.checking.queries import BROKER_DEATH_S, REPLICATION_S
 from quorate.cluster.chaos.load.bank import OPENING_CENTS, read_bank, sqlite_address
 from tests.integration.checks.conftest import postgres_server  # noqa: F401
 from tests.integration.checks.postgres_server import PostgresServer
@@ -94,15 +93,8 @@ def test_claimed_tasks_take_effect_once_when_a_worker_and_a_host_are_killed(kafk
 
 
 def keys_that_must_be_transferred(kept: Path) -> set[int]:
-    """With `--acks 1`, the broker loses the tasks that it acknowledged just before it died."""
-    [failover] = json.loads((kept / "run.json").read_text())["faults"]
     submits = map(json.loads, (kept / "submits.jsonl").read_text().splitlines())
-    return {
-        submit["key"]
-        for submit in submits
-        if submit["work"] == "exactly-once"
-        and not -REPLICATION_S <= submit["accepted_s"] - failover["began_s"] <= BROKER_DEATH_S
-    }
+    return {submit["key"] for submit in submits if submit["work"] == "exactly-once"}
 
 
 def test_accounts_in_postgresql_balance_when_one_of_three_brokers_fails_over(

@@ -21,7 +21,7 @@ from quorate.cluster.chaos.checking.invariants import (
     USER_HANDLER_INVARIANT,
     check_invariants,
 )
-from quorate.cluster.chaos.checking.measurements import count_lost_in_failovers, count_released_backlog, recovery_times
+from quorate.cluster.chaos.checking.measurements import count_released_backlog, recovery_times
 from quorate.cluster.chaos.checking.queries import has_never_run
 from quorate.cluster.values.task import Cancellation, CancelState, TaskState
 from quorate.executor import Guarantee
@@ -327,7 +327,7 @@ def test_a_delayed_task_may_be_early_by_what_two_clocks_were_wrong() -> None:
         assert check_invariants(replace(early, faults=[other]))["delayed tasks are never early"]
 
 
-def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> None:
+def test_a_broker_failover_excuses_no_lost_task() -> None:
     lost = {1, 2, 5, 6, 9}
     states = {**GOOD.states, **dict.fromkeys(lost, TaskState.WAITING)}
     broken = replace(
@@ -337,29 +337,9 @@ def test_only_the_last_moments_of_a_broker_may_be_lost_and_no_unique_value() -> 
         balances={0: 100, 1: 100},
         states=states,
     )
-    died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=True)
-    found = check_invariants(replace(broken, faults=[died]))
-    assert [one.keys for violations in found.values() for one in violations] == [(5,), (5,)]
-    assert count_lost_in_failovers(replace(broken, faults=[died])) == 4
-    for other in (replace(died, may_lose=False), replace(died, began_s=11.5), replace(died, began_s=7.5)):
-        assert len(check_invariants(replace(broken, faults=[other]))["nothing that was accepted is lost"]) == 5
-
-
-@pytest.mark.parametrize(
-    ("outbox_times", "may_lose", "is_excused"),
-    [
-        ({4: (10.4, 10.6)}, True, True),  # as in seed 725958 over three brokers
-        ({4: (10.4, 10.6)}, False, False),
-        ({4: (5.0, 9.0)}, True, False),
-        ({4: (13.0, 13.1)}, True, False),
-        ({}, True, False),
-    ],
-)
-def test_an_order_may_be_lost_only_with_the_broker_that_it_was_relayed_to(outbox_times, may_lose, is_excused):
-    died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0, may_lose=may_lose)
-    history = replace(GOOD, committed_orders={1, 3, 4}, outbox_times=outbox_times, faults=[died])
-    assert any(check_invariants(history).values()) != is_excused
-    assert count_lost_in_failovers(history) == is_excused
+    died = InjectedFault(kind="fail over a broker", names=(), began_s=10.5, ended_s=20.0)
+    assert len(check_invariants(replace(broken, faults=[died]))["nothing that was accepted is lost"]) == 5
+    assert any(check_invariants(replace(GOOD, committed_orders={1, 3, 4}, faults=[died])).values())
 
 
 def test_a_task_of_yours_is_lost_when_the_cluster_knows_nothing_of_it() -> None:
