@@ -7,6 +7,8 @@ The records work like a compare-and-swap. Each has a field `after`, with the off
 writer saw. A record is valid only if no other valid record was written in between. So when two clusters take over at
 the same time, the first record wins, and all readers ignore the second.
 
+Kafka may have deleted the oldest records. A record that follows a deleted one then continues the chain.
+
 If the ledger is lost, the nodes start a new one. This counts as a new cluster, which takes over the topics.
 
 A record is a msgpack map. Version 0.2 wrote only `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
@@ -16,7 +18,7 @@ Version 0.7 added `voters`, `ceiling` and `progress`.
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, NamedTuple
 
 import msgpack
@@ -89,17 +91,29 @@ def encode_owner(
 def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
     """Return the current owner, or None, given the `(offset, value)` of each record in the order of the topic."""
     owner: Owner | None = None
+    first_offset, deleted_predecessors = None, set[int]()
     for offset, value in records:
         try:
             fields = msgpack.unpackb(value)
         except Exception:  # msgpack raises several unrelated classes
             continue
-        last_valid_offset = NOBODY if owner is None else owner.offset
         match fields:
             case {"cluster": str(cluster), "node": str(node), "at_ms": int(at_ms), "after": int(after)}:
-                if after == last_valid_offset:
-                    owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
+                first_offset = offset if first_offset is None else first_offset
+                if after < first_offset and _continues_chain(after, deleted_predecessors):
+                    deleted_predecessors.add(after)
+                elif owner is None or after != owner.offset:
+                    continue
+                owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
     return owner
+
+
+def _continues_chain(after: int, earlier: Set[int]) -> bool:
+    """Return whether a record without a stored predecessor is valid. `earlier` has `after` of the valid ones before it.
+
+    A later predecessor shows that those records had lost a race. Version 0.7 ignored them, and started a new chain.
+    """
+    return after not in earlier and (after == NOBODY or all(after > each for each in earlier))
 
 
 def _with_details(owner: Owner, fields: Mapping[str, Any], before: Owner | None) -> Owner:
