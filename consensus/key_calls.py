@@ -63,6 +63,17 @@ class KeyCalls:
         """Reserve a block of keys from asyncio code. See `KeyService.reserve`."""
         return await aresult(self.reserve_future(count, timeout_s=timeout_s), timeout_s)
 
+    def skip_keys(self, first_key: int, next_key: int, *, unless_above: int, timeout_s: float = TIMEOUT_S) -> None:
+        """Advance the key counter, and refuse nodes before version 0.8 from then on. For internal use.
+
+        Args:
+            first_key: The new start of `reserved_keys`.
+            next_key: The lowest key that may be reserved afterward.
+            unless_above: Change no keys if `high_water` is above this.
+            timeout_s: Deadline in seconds.
+        """
+        self._calls.ask(operations.skip_keys(first_key, next_key, unless_above), timeout_s)
+
     def claim_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[ClaimAnswer]]:
         """Claim keys without blocking, and return a future. See `KeyService.claim`."""
         return self._start_all(operations.claim, arguments.pairs(pairs), timeout_s)

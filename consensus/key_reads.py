@@ -104,6 +104,10 @@ class KeyReads:
         """Return the lowest key that has not been reserved, according to the local replica."""
         return self._started().ledger.blocks.next_key
 
+    def reserved_keys(self) -> range:
+        """Return the keys that have been reserved or skipped, according to the local replica. For internal use."""
+        return self._started().ledger.skips.reserved()
+
     def shares(self, name: str) -> Mapping[int, Share]:
         """Return how much of a total each open session holds and wants.
 

@@ -170,6 +170,11 @@ def reserve(count: int) -> Operation[range]:
     )
 
 
+def skip_keys(first_key: int, next_key: int, unless_above: int) -> Operation[None]:
+    """Advance the key counter to `next_key`, and count the keys from `first_key` up to it as reserved."""
+    return Operation(command=lambda _: [Opcode.SKIP, first_key, next_key, unless_above], read=lambda _: None)
+
+
 def claim(pairs: Sequence[Pair]) -> Operation[list[ClaimAnswer]]:
     """Claim `(key, after)` pairs. `after` is the failed attempt that this run retries, or 0 for a first run."""
     encoded = _encode_key_pairs(pairs)

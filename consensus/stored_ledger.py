@@ -125,6 +125,10 @@ class StoredLedger:
         """The lowest key that has not been reserved."""
         return self._ledger.blocks.next_key
 
+    def reserved_keys(self) -> range:
+        """Return the keys that have been reserved or skipped. For internal use."""
+        return self._ledger.skips.reserved()
+
     @property
     def bindings_count(self) -> int:
         """The number of stored unique values."""

@@ -26,7 +26,7 @@ from quorate.cluster.node.recovery.markers import why_outdated
 from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics
+from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics, owner_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.executor.internal_api import needs_linux
@@ -173,10 +173,11 @@ class Node(NodeApi):
 
     def _prepare_topics(self) -> None:
         """Create the topics and check the ACLs."""
-        access, topics = self._settings.kafka_access, keyed_topics(self._settings.prefix)
+        access, prefix = self._settings.kafka_access, self._settings.prefix
+        topics = [*keyed_topics(prefix), owner_topic(prefix)]
         voters = {*self._settings.peers, *(() if self._settings.join else [self._settings.listen])}
         ensure_topics(access, topics, nodes=len(voters))
-        require_rights(access, topics, all_groups(self._settings.prefix))
+        require_rights(access, topics, all_groups(prefix))
 
     def _ensure_history(self) -> None:
         """Create the history topic. A failure is only logged, because tasks can run without it."""

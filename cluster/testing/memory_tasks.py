@@ -146,7 +146,7 @@ class MemoryTasks:
         )
         if isinstance(options, Submitted):
             return replace(options, key=task.key)
-        return self.known.refuse_task(task, self._now_ms(), self._ledger.high_water(), is_behind=False) or options
+        return self.known.refuse_task(task, self._now_ms(), self._ledger.reserved_keys(), is_behind=False) or options
 
     def submit(self, task: NewTask) -> Submitted:
         """Validate and queue a task, unless its idempotency key (`unique`) already belongs to another."""
@@ -469,7 +469,7 @@ class MemoryTasks:
             return TaskStatus(key=key, state=state, result=result)
         task = self.unfinished.get(key)
         if task is None:
-            was_issued = key < self._ledger.high_water()
+            was_issued = key in self._ledger.reserved_keys()
             return TaskStatus(key=key, state=TaskState.WAITING if was_issued else TaskState.UNKNOWN)
         waiting, claim = TaskStatus(key=key, state=TaskState.WAITING), self._ledger.claim_of(key)
         if claim is None and key in self._deliveries:
@@ -513,7 +513,7 @@ class MemoryTasks:
     def _ledger_facts(self, key: int) -> LedgerFacts:
         ledger = self._ledger
         return LedgerFacts(
-            key=key, outcome=ledger.outcome(key), claim=ledger.claim_of(key), high_water=ledger.high_water()
+            key=key, outcome=ledger.outcome(key), claim=ledger.claim_of(key), issued=ledger.reserved_keys()
         )
 
 

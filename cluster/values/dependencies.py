@@ -85,8 +85,8 @@ def _keys_in(value: object, depth: int) -> Iterator[int]:
         raise Refused(f"after has {value!r:.60}: expected a task's handle or key, a group, or a list of these")
 
 
-def why_not_after(task: NewTask, key_end: int = KEY_MAX + 1) -> str:
-    """Return the error message if `after` or `run_if` is invalid, otherwise "". Keys below `key_end` were issued."""
+def why_not_after(task: NewTask, issued: range = range(1, KEY_MAX + 1)) -> str:
+    """Return the error message if `after` or `run_if` is invalid, otherwise ""."""
     if task.run_if not in tuple(RunIf):
         return f"run_if={task.run_if!r:.50}: use one of {', '.join(RunIf)}"
     if not task.after:
@@ -103,8 +103,8 @@ def why_not_after(task: NewTask, key_end: int = KEY_MAX + 1) -> str:
         return _too_many()
     if any(task.key in run for run in runs):
         return f"task {task.key} cannot run after itself: remove its own key from after"
-    if (highest := max((run[-1] for run in runs), default=0)) >= key_end:
-        return f"after has the key {highest}, which was never issued: pass the handles or keys of submitted tasks"
+    if foreign := [key for run in runs for key in (run[0], run[-1]) if key not in issued]:
+        return f"after has the key {foreign[-1]}, which was never issued: pass the handles or keys of submitted tasks"
     return ""
 
 

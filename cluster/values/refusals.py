@@ -166,26 +166,28 @@ def unique_in_use_message(value: str, key: int) -> str:
     )
 
 
-def refuse_key(key: int, high_water: int, *, is_behind: bool = False) -> Submitted | None:
+def refuse_key(key: int, issued: range, *, is_behind: bool = False) -> Submitted | None:
     """Return a refusal if the key is not known to have been issued.
 
-    All keys below `high_water` were issued. `is_behind` means that this node's replica may lag, so a higher key may
-    have been issued too. The key 0 passes, because it asks the node to assign a key.
+    `is_behind` means that this node's replica may lag, so a key above `issued` may have been issued too. The
+    key 0 passes, because it asks the node to assign a key.
     """
-    if not key or 0 < key < high_water:
+    if not key or key in issued:
         return None
-    if is_behind and 0 < key <= KEY_MAX:
+    if is_behind and issued.stop <= key <= KEY_MAX:
         error = f"this node cannot yet tell whether key {key} was issued: submit it again, to this node or another"
         return Submitted(key=key, error=error, code="unavailable")
-    return Submitted(key=key, error=f"key {key} was never issued: get keys from Client.reserve", code="invalid")
+    return Submitted(
+        key=key, error=f"key {key} was never issued by this cluster: get keys from Client.reserve", code="invalid"
+    )
 
 
-def refuse_after(task: NewTask, high_water: int, *, is_behind: bool = False) -> Submitted | None:
+def refuse_after(task: NewTask, issued: range, *, is_behind: bool = False) -> Submitted | None:
     """Return a refusal if the task's dependencies are invalid or not known to have been issued. See `refuse_key`."""
-    if is_behind and (highest := highest_key(task.after)) >= high_water:
+    if is_behind and (highest := highest_key(task.after)) >= issued.stop:
         error = f"this node cannot yet tell whether key {highest} was issued: submit the task again"
         return Submitted(key=task.key, error=error, code="unavailable")
-    reason = why_not_after(task, high_water)
+    reason = why_not_after(task, issued)
     return Submitted(key=task.key, error=reason, code="invalid") if reason else None
 
 

@@ -59,6 +59,7 @@ class Opcode(enum.IntEnum):
     UNBIND = 16  # [value] -> [key that owns or owned the value, or 0; whether the value is free]
     SHARE = 17  # [session, [[name, total, hold, wanted], ...]] -> the amount that the session holds of each total
     ACKNOWLEDGE = 18  # [session, (key, attempt) pairs] -> None; since version 0.7
+    SKIP = 19  # [first key, next key, unless above] -> None; since version 0.8; see blocks.py
 
 
 class Entry(NamedTuple):

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.consensus.ledger.bindings import Bindings
-from quorate.consensus.ledger.blocks import Blocks
+from quorate.consensus.ledger.blocks import Blocks, Skips
 from quorate.consensus.ledger.claims import Claims
 from quorate.consensus.ledger.commands import FIRST_FOREIGN_OPCODE, CommandRefused, Entry, Opcode, decode_entry
 from quorate.consensus.ledger.executed import Executed
@@ -61,6 +61,7 @@ class LedgerMachine:
     def __init__(self, tables: Sequence[Table] = ()) -> None:
         self.sessions = Sessions()
         self.blocks = Blocks(self.sessions)
+        self.skips = Skips(self.blocks)
         self.executed = Executed()
         self.claims = Claims(self.sessions, self.blocks, self.executed)
         self.marks = Marks(self.sessions, self.executed, self.claims)
@@ -77,11 +78,14 @@ class LedgerMachine:
             self.bindings,
             self.members,
             self.shares,
+            self.skips,
         ]
         _check_custom_tables(built_in, tables)
         self._tables = {table.name: table for table in (*built_in, *tables)}
         self._by_opcode = {opcode: table for table in self._tables.values() for opcode in table.opcodes}
-        self._tables_with_protocol_min: list[Any] = [table for table in tables if hasattr(table, "protocol_min")]
+        self._tables_with_protocol_min: list[Any] = [
+            table for table in self._tables.values() if hasattr(table, "protocol_min")
+        ]
 
     @property
     def protocol_min(self) -> int:

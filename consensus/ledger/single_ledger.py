@@ -42,7 +42,7 @@ class SingleLedger:
 
     Args:
         tables: Custom tables, as for `KeyService`.
-        first_key: The first key to issue. Lower keys count as reserved.
+        first_key: The first key to issue.
     """
 
     def __init__(self, tables: Sequence[Table] = (), *, first_key: int = FIRST_KEY) -> None:
@@ -52,7 +52,7 @@ class SingleLedger:
         self._executed = machine.executed
         self._bindings = machine.bindings
         self._claims = machine.claims
-        self._blocks.next_key = first_key
+        self._first_key = self._blocks.next_key = first_key
         command_tables: list[Table] = [machine.claims, machine.marks, *tables]
         self._by_opcode = {opcode: table for table in command_tables for opcode in table.opcodes}
         # Open the only session, by applying a log entry as a real node would.
@@ -88,6 +88,10 @@ class SingleLedger:
     def high_water(self) -> int:
         """Return the lowest key that has not been reserved."""
         return self._blocks.next_key
+
+    def reserved_keys(self) -> range:
+        """Return the keys that have been reserved."""
+        return range(self._first_key, self._blocks.next_key)
 
     def bind(self, value: str, key: int, until_ms: int, *, now_ms: int) -> int:
         """Bind a unique value to a key, unless the value is already bound.

@@ -23,7 +23,7 @@ from quorate.consensus.transport.certified_names import DNS_PREFIX, URI_PREFIX, 
 from quorate.consensus.transport.frames import FrameError
 
 PROTOCOL_MIN = 2  # older nodes lack application messages and some built-in commands, so their state would diverge
-PROTOCOL_MAX = 6  # Quorate 0.1 and 0.2 speak protocol 1, and each later release the next one
+PROTOCOL_MAX = 7  # Quorate 0.1 and 0.2 speak protocol 1, and each later release the next one
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255
 DETAIL_CHARACTERS_MAX = 300

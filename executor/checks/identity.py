@@ -1,7 +1,7 @@
 """The identifier of a task in external systems, made of a scope (a name for the cluster) and the task's integer key.
 
-It excludes the attempt number, because all attempts share one effect. Keys are unique only within a cluster, so
-clusters that share a database, directory or service need different scopes.
+It excludes the attempt number, because all attempts share one effect. The scope separates clusters that were
+founded before version 0.8, whose keys all count from 1.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class KeyHolder:
 
     def _submit(self, key: int) -> None:
         world = self._world
-        if refusal := refuse_key(key, world.ledger.machine.blocks.next_key):
+        if refusal := refuse_key(key, world.ledger.machine.skips.reserved()):
             raise Violation(f"held key refused: {refusal.error}")
         world.invariants.checks["key outlived its ledger"] += world.held_keys[key] < world.restores.count
         world.add(Submit(self._handler, world.now, world.chance.choice((0.001, 0.05, 1.0))), key)

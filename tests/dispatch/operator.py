@@ -259,7 +259,7 @@ class Operator:
     def _facts(self, key: int) -> LedgerFacts:
         machine = self._world.ledger.machine
         outcome, claim = machine.executed.outcome(key), machine.claims.get(key)
-        return LedgerFacts(key=key, outcome=outcome, claim=claim, high_water=machine.blocks.next_key)
+        return LedgerFacts(key=key, outcome=outcome, claim=claim, issued=machine.skips.reserved())
 
     def _session(self, session: int) -> tuple[str, bool]:
         return str(session), session in self._world.ledger.renewed_s

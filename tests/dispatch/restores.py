@@ -147,6 +147,9 @@ class LedgerCalls:
         operation = operations.reserve(count)
         return operation.read(*self._ledger.append(operation.command(1)))
 
+    def skip_keys(self, first_key: int, next_key: int, unless_above: int) -> None:
+        self._ledger.append(operations.skip_keys(first_key, next_key, unless_above).command(1))
+
     def reserve_future(self, count: int) -> Future[range]:
         future = Future[range]()
         future.set_result(self.reserve(count))

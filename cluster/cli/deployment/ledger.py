@@ -108,7 +108,6 @@ def restore(
     must join with empty data directories.
     """
     from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
-    from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP
     from quorate.cluster.node.recovery.markers import mark_restored
     from quorate.cluster.node.recovery.topics_owner import LEDGER_IDENTITY_VALUES
 
@@ -127,8 +126,7 @@ def restore(
         for value in LEDGER_IDENTITY_VALUES:
             stored.unbind(value)
         try:
-            # The node skips to the ceiling by itself. This step is for one that may not use the owner topic.
-            moved = stored.begin_anew(target, listen, first_key=stored.high_water + CEILING_STEP)
+            moved = stored.begin_anew(target, listen, first_key=stored.high_water)
             mark_restored(data_dir)
         except (ConsensusError, OSError) as error:
             raise SettingsError(f"{target} was not restored: {error}") from None

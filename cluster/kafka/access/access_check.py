@@ -52,6 +52,13 @@ EVENT = re.compile(
 _log = logging.getLogger(__name__)
 
 
+class LoginRefused(SettingsError):
+    """Kafka has refused the authentication or the TLS handshake.
+
+    Once a login has succeeded, this may be temporary: some services refuse logins to limit the rate of connections.
+    """
+
+
 class Refusals:
     """The `error_cb` of a client, called by the thread that polls it.
 
@@ -138,7 +145,7 @@ def connect(kafka: KafkaAccess | str, timeout_s: float, topics: Sequence[str] = 
         if refusals.last is None:
             silent_rounds += 1
         elif is_last_chance:
-            raise SettingsError(refusals.last + advice_on_quotes(access))
+            raise LoginRefused(refusals.last + advice_on_quotes(access))
         else:  # the first refusal: try one more short round
             is_last_chance, silent_rounds = True, 0
         if time.monotonic() >= deadline:

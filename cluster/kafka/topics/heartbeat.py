@@ -61,8 +61,7 @@ class Heartbeat:
         self._thread = WatchedThread("heartbeat", self._run, failed, stop_s=REQUEST_TIMEOUT_S)
         self.start = self._thread.start
         self.stop = self._thread.stop
-        # The topic whose offset is committed. If ACLs forbid the owner topic, the caller sets this to the task topic.
-        self.topic = self._group
+        self._topic = self._group
         self.offset = 0  # the caller sets this to the end of the owner topic, so that monitoring shows no lag
         self._cluster = ""
         self._progress: Callable[[], LedgerProgress] | None = None
@@ -75,7 +74,7 @@ class Heartbeat:
     def reported_progress(self, cluster: str) -> LedgerProgress:
         """Return the latest progress that a node of this cluster has reported. Raises `Unavailable`."""
         with reading(f"the heartbeats in group {self._group}"), self.client.use(SILENCE_S) as client:
-            _, _, progress_words = _read(client, [self.topic], SILENCE_S)
+            _, _, progress_words = _read(client, [self._topic], SILENCE_S)
         return progress_in(progress_words, cluster)
 
     def _run(self) -> None:
@@ -100,14 +99,14 @@ class Heartbeat:
     def _commit(self, client: Consumer, own: list[str]) -> None:
         """Commit `own`, which is this node's entry or nothing, with the other nodes' entries that changed recently."""
         progress = None if self._progress is None else self._progress()
-        offset, entries, progress_words = _read(client, [self.topic], REQUEST_TIMEOUT_S)
+        offset, entries, progress_words = _read(client, [self._topic], REQUEST_TIMEOUT_S)
         if progress is not None:
             progress_words = [progress_word(self._cluster, progress.merged(progress_in(progress_words, self._cluster)))]
         now = time.monotonic()
         self._first_seen = {one: self._first_seen.get(one, now) for one in entries if not one.startswith(self._id)}
         others = [entry for entry, seen in self._first_seen.items() if now - seen < SILENCE_S]
         metadata = " ".join([*progress_words, *own, *others][:ENTRIES_MAX])
-        commit = TopicPartition(self.topic, PARTITION, max(offset, self.offset), metadata)
+        commit = TopicPartition(self._topic, PARTITION, max(offset, self.offset), metadata)
         raise_partition_errors(client.commit(offsets=[commit], asynchronous=False))
 
 

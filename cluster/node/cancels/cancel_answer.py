@@ -43,13 +43,13 @@ class LedgerFacts:
         outcome: How the task finished, or None if it has not.
         claim: The latest grant to a session of the right to run the task, or None. A claim is *standing* while the
             session holds it, or while the effect of its run is in doubt.
-        high_water: The lowest key that was never issued.
+        issued: The keys that the ledger has issued.
     """
 
     key: int
     outcome: Outcome | None
     claim: Claim | None
-    high_water: int
+    issued: range
 
     @property
     def attempt(self) -> int:
@@ -68,7 +68,7 @@ def can_mark_cancelled(facts: LedgerFacts, started: Mapping[int, int], session_i
     It is safe if the task is unfinished and not running anywhere, although an earlier attempt may have had an effect.
     `started` holds the nodes' reports: it maps a task's key to the session that had started the task.
     """
-    if facts.outcome is not None or facts.key >= facts.high_water:
+    if facts.outcome is not None or facts.key not in facts.issued:
         return False
     if facts.claim is not None and (facts.claim.standing() or facts.key in started):
         return False  # the next node to claim the task cancels it, after checking for its effect if it can
@@ -118,7 +118,7 @@ def decide_answer(
         return Cancellation(
             key=key, state=CancelState.TOO_LATE, why=f"the task has already finished as {facts.outcome}"
         )
-    if facts.key >= facts.high_water:
+    if facts.key not in facts.issued:
         return Cancellation(key=key, state=CancelState.UNKNOWN, why="this key was never issued")
     if claim is not None and claim.standing():  # the claim's holder takes precedence over the node in `started`
         node, is_open = session_info(claim.session)

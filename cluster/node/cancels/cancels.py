@@ -121,10 +121,10 @@ class Cancels:
         self._history.cancelled(keys)
 
     def _ledger_facts(self, keys: Sequence[int]) -> list[LedgerFacts]:
-        """Return each key's outcome and claim, and the lowest key that was never issued."""
+        """Return each key's outcome and claim, and the issued keys."""
         claims = self._ledger.claims(keys)  # read first: a claim is gone when its key is executed
-        high_water = self._ledger.high_water()
+        issued = self._ledger.reserved_keys()
         return [
-            LedgerFacts(key=key, outcome=self._ledger.outcome(key), claim=claim, high_water=high_water)
+            LedgerFacts(key=key, outcome=self._ledger.outcome(key), claim=claim, issued=issued)
             for key, claim in zip(keys, claims, strict=True)
         ]

@@ -17,11 +17,12 @@ class Release(NamedTuple):
     status_field: str
 
 
-RELEASES = (_0_4, _0_5, _0_6, _0_7) = (
+RELEASES = (_0_4, _0_5, _0_6, _0_7, _0_8) = (
     Release("0.4", 3, "not_upgraded"),
     Release("0.5", 4, "before_0_5"),
     Release("0.6", 5, "before_0_6"),
     Release("0.7", 6, "before_0_7"),
+    Release("0.8", 7, "before_0_8"),
 )
 
 NAMED_LIMITS = _0_4  # also the pauses and purges of tenants
@@ -35,3 +36,4 @@ LINKED_DUPLICATES = _0_6
 ALIAS_CHANGES = _0_7
 BROADCASTS = _0_7
 WORKER_SESSIONS = _0_7
+KEY_SKIPS = _0_8

@@ -34,7 +34,7 @@ from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.dependencies.links import Link, recorded_link
 from quorate.cluster.node.lifecycle.run_rules import ABANDONED
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, OrderTable, remove
-from quorate.cluster.node.recovery.key_ceiling import KEYS_END, first_key_after_loss, skip_keys_below
+from quorate.cluster.node.recovery.key_ceiling import KEYS_END, first_key_after_loss
 from quorate.cluster.node.recovery.lost_bursts import rebuild_bursts
 from quorate.cluster.node.submitting.confirmed_store import store_links
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -95,8 +95,10 @@ class LedgerRebuild:
         links = list(links_in(self._records(dead_topic(self._prefix))))
         queued, newest_dependency = self._queued()
         newest_key = max(self.newest_key(), newest_dependency, *(link.key for link in links))
+        if not ceiling:  # Kafka may have lost the tasks too
+            newest_key = max(newest_key, restored_below)
         first_new_key = max(restored_below, first_key_after_loss(ceiling, newest_key))
-        skip_keys_below(self._ledger, first_new_key)
+        self._ledger.skip_keys(1, first_new_key, unless_above=KEYS_END)  # the earlier ledger's base is unknown
 
         # The ledger's order table has lists of tasks that must run one after another. In a restored ledger, the lists
         # include tasks that have finished since, which would hold back their successors forever. Remove those tasks.

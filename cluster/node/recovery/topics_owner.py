@@ -21,19 +21,20 @@ from contextlib import contextmanager, suppress
 from functools import partial
 
 from quorate.cluster.clocks import polling, wall_clock_ms
+from quorate.cluster.kafka.access.access_check import LoginRefused
 from quorate.cluster.kafka.topics.heartbeat import SILENCE_S, Heartbeat
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.flow.node_state import NodeContext
-from quorate.cluster.node.recovery.key_ceiling import KEYS_END
+from quorate.cluster.node.members import features
+from quorate.cluster.node.recovery.key_ceiling import has_issued_keys, start_at_random_base
 from quorate.cluster.node.recovery.ledger_rebuild import LedgerRebuild
 from quorate.cluster.node.recovery.markers import is_restored, mark_outdated, unmark_restored
 from quorate.cluster.node.recovery.owner_upkeep import OwnerUpkeep, host_if_loopback
 from quorate.cluster.node.recovery.rollback import OutdatedLedger, durable_progress, outdated_ledger, resume
 from quorate.cluster.node.recovery.takeover import UNOWNED, ForeignTopics, owner_is_running, takeover_refusal
-from quorate.cluster.node.submitting.key_blocks import BLOCK_KEYS_MIN
 from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress
@@ -41,6 +42,7 @@ from quorate.cluster.values.formats.owner_record import LedgerLoss, Owner
 from quorate.cluster.values.log.topics import PARTITIONS, partitions_of, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError
+from quorate.log_throttle import LogThrottle
 
 # This module stores two numbers in the ledger, which has no fields for them. It therefore uses two entries in the
 # ledger's table of idempotency keys. Such an entry, a *binding*, has a name, a task ID (`key`) and an expiry time
@@ -55,14 +57,6 @@ VOTERS_POLL_S = 1.0  # how often a non-voting node looks whether the voters have
 RECORD_VOTER_S = 3.0  # the longest that adding a voter waits for the owner record
 
 _log = logging.getLogger(__name__)
-
-
-def has_issued_keys(high_water: int) -> bool:
-    """Return whether a ledger has issued keys (IDs) for tasks. `high_water` is the lowest key that it never issued.
-
-    Storing the identity uses up a few keys, but fewer than the smallest block that is reserved for tasks.
-    """
-    return high_water > BLOCK_KEYS_MIN
 
 
 class TopicOwnership:
@@ -107,6 +101,7 @@ class TopicOwnership:
         self._on_owned = on_owned
         self._on_caught_up = on_caught_up
         self._has_logged_wait = False
+        self._log_throttle = LogThrottle()
         self.gate = KeyGate()
         self.is_confirmed = self.gate.is_confirmed
         self.is_rebuilding = False
@@ -181,8 +176,8 @@ class TopicOwnership:
     def _resume(self) -> bool:
         """Catch up with the leader, and guard against a rollback. Raises `OutdatedLedger`."""
         self._ledger.barrier()
-        if (known := self._record.latest) is None:
-            return True  # this node may not use the owner topic
+        known = self._record.latest
+        assert known is not None, "ownership is established first"
         owner = self._record.read(known.cluster) or known
         reported = self._heartbeat.reported_progress(owner.cluster)
         if reported == NO_PROGRESS and owner.ceiling and not self._others.has_resumed_voter():
@@ -200,18 +195,14 @@ class TopicOwnership:
 
     def _establish_ownership(self) -> bool:
         """Return whether the topics are this cluster's. False means to try again. Raises `ForeignTopics`."""
-        try:
-            owner = self._owner_topic.read()
-        except SettingsError as error:
-            # Kafka refuses access to the owner topic. Run without the check, and send heartbeats via the task topic.
-            _log.warning("owner_of_topics_not_kept topic=%s why=%s", self._owner_topic.topic, error)
-            self._heartbeat.topic = tasks_topic(self._settings.prefix)
-            self.gate.raise_ceiling(KEYS_END)
-            return True
+        owner = self._owner_topic.read()
         identity = self._local_identity() or self._agreed_identity()
         # Unowned topics are simply recorded as this cluster's, unless another ledger has used them.
         if owner is None and not self._has_foreign_tasks():
             loss = self._rebuild_ledger(None) if is_restored(self._settings.data_dir) else None
+            if not has_issued_keys(self._ledger.reserved_keys()):
+                self._require_current_peers()
+                start_at_random_base(self._ledger)
             self._record.write(identity, None, loss=loss)
             owner = self._owner_topic.read()
         elif owner is None or owner.cluster != identity:
@@ -258,12 +249,12 @@ class TopicOwnership:
         self._ledger.barrier()
         if self._ledger.statistics().executed_count:
             return False  # this ledger has finished tasks, so the topics are taken to be its own
-        if not has_issued_keys(self._ledger.high_water()):
+        if not has_issued_keys(self._ledger.reserved_keys()):
             return True  # this ledger has never had a task
         # A key in Kafka that this ledger has never issued must come from another one.
         newest = self._rebuild.newest_key()
         self._ledger.barrier()
-        return newest >= self._ledger.high_water()
+        return newest > 0 and newest not in self._ledger.reserved_keys()
 
     def _take_over(self, cluster: str, owner: Owner | None) -> None:
         """Rebuild the ledger and record the identity `cluster` as the owner, unless another node is faster.
@@ -291,12 +282,21 @@ class TopicOwnership:
         self._record.write(cluster, owner, loss=self._rebuild_ledger(owner))
 
     def _rebuild_ledger(self, owner: Owner | None) -> LedgerLoss:
+        self._require_current_peers()
         self.is_rebuilding = True
         unique_since_ms, ceiling = (0, 0) if owner is None else (owner.unique_since_ms, owner.ceiling)
         loss = self._rebuild.run(wall_clock_ms(), unique_since_ms, ceiling)
         binding = self._ledger.bind(LOST, loss.below - 1, 1 << IDENTITY_BITS)
         self._ledger.confirm(LOST, binding.key)
         return loss
+
+    def _require_current_peers(self) -> None:
+        """Raise `Unavailable` while a connected node is too old to skip keys."""
+        protocols = self._ledger.peer_protocols()
+        if old := sorted(node for node in protocols if protocols[node] < features.KEY_SKIPS.protocol):
+            if self._log_throttle.should_log(time.monotonic()):
+                _log.warning("waits_for_upgrade nodes=%s: a new ledger needs version 0.8 on all nodes", ",".join(old))
+            raise Unavailable(f"{old[0]} runs a version before 0.8")
 
     def _await_voters(self) -> None:
         """Pause on a non-voting node that leaves the takeover to the voters."""
@@ -319,8 +319,8 @@ class TopicOwnership:
 
 @contextmanager
 def _tolerating_outages() -> Iterator[None]:
-    """Ignore an unavailable Kafka or ledger, for a step that will be repeated."""
+    """Ignore an unavailable Kafka or ledger, or a refused login, for a step that will be repeated."""
     try:
         yield
-    except (Unavailable, ConsensusError, TimeoutError) as error:
+    except (Unavailable, LoginRefused, ConsensusError, TimeoutError) as error:
         _log.debug("owner_of_topics_unknown why=%s", error)

@@ -112,7 +112,7 @@ class KnownHandlers:
         if isinstance(answer, Submitted):
             raise Refused(answer.error or answer.code)
 
-    def refuse_task(self, task: NewTask, now_ms: float, high_water: int, *, is_behind: bool) -> Submitted | None:
+    def refuse_task(self, task: NewTask, now_ms: float, issued: range, *, is_behind: bool) -> Submitted | None:
         """Refuse a task for its own arguments, options or key. `refuse_key` describes the last two parameters."""
         if (reason := model_refusal(task.arguments)) and rebuilds_models(self.versions(task.handler)):
             return Submitted(key=task.key, error=reason, code="invalid")
@@ -121,8 +121,8 @@ class KnownHandlers:
             limits = self._directory().limits_with(task.handler, self._handlers.get(task.handler))
             refused = refuse_cost(task, limits, self._rules())
         if (task.after or task.run_if != RunIf.SUCCEEDED) and not refused:
-            refused = refuse_after(task, high_water, is_behind=is_behind)
-        return refused or refuse_key(task.key, high_water, is_behind=is_behind)
+            refused = refuse_after(task, issued, is_behind=is_behind)
+        return refused or refuse_key(task.key, issued, is_behind=is_behind)
 
     def versions(self, handler: str) -> set[str | None]:
         """Return the parameters of each version of the handler in the cluster."""

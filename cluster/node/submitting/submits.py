@@ -233,7 +233,7 @@ class Submits:
                 or must_arrive_in_order(tasks)
                 or has_prefix(tasks.arguments)
             )
-            and 0 < min(tasks.keys) <= max(tasks.keys) < self._ledger.high_water()
+            and (issued := self._ledger.reserved_keys()).start <= min(tasks.keys) <= max(tasks.keys) < issued.stop
             and max(map(len, tasks.arguments)) + len(tasks.shared.tenant.encode()) < PAYLOAD_BYTES_MAX // 2
             and len(set(map(call_shape, tasks.arguments))) == 1
         )
@@ -354,4 +354,4 @@ class Submits:
             return Submitted(key=task.key, error=HANDLER_UNSURE.format(task.handler), code="unavailable")
         if isinstance(route, Submitted):
             return Submitted(key=task.key, error=route.error, code=route.code, retry_after_s=route.retry_after_s)
-        return self._known.refuse_task(task, time.time() * 1000, self._ledger.high_water(), is_behind=is_behind)
+        return self._known.refuse_task(task, time.time() * 1000, self._ledger.reserved_keys(), is_behind=is_behind)

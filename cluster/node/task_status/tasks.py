@@ -199,7 +199,7 @@ class NodeTasks:
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
         if (loss := self._loss()) is not None and is_outcome_lost(self._context.ledger, loss, key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
-        is_unknown = key >= self._context.ledger.high_water()  # the key was never issued
+        is_unknown = key not in self._context.ledger.reserved_keys()
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)
 
 

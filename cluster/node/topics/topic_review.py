@@ -49,7 +49,7 @@ class TopicReview:
         prefix = self._settings.prefix
         try:
             self._review_settings()
-            require_rights(self._kafka, keyed_topics(prefix), (), is_running=True)
+            require_rights(self._kafka, [*keyed_topics(prefix), owner_topic(prefix)], (), is_running=True)
         except SettingsError as error:
             self._problems.report(Action.CONNECT, "", "DENIED", str(error), FORGOTTEN_S)
             return False

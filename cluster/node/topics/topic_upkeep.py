@@ -12,6 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from quorate.cluster.compat.legacy_topics import legacy_topics
+from quorate.cluster.kafka.access.access_check import LoginRefused
 from quorate.cluster.kafka.topics.topic_admin import repair_topics, set_size_limit
 from quorate.cluster.kafka.topics.topic_partitions import add_partitions
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
@@ -40,13 +41,13 @@ def adjust_topics(settings: NodeSettings, count_voters: Callable[[], int], stopp
             return
         except UnsafeTopics:
             raise
-        except SettingsError as error:
-            _log.warning("topics_not_looked_at why=%s", error)
-            return
-        except Unavailable as error:
+        except (Unavailable, LoginRefused) as error:
             _log.log(level, "topics_not_looked_at why=%s; the topics will be checked when Kafka responds", error)
             level = logging.DEBUG
             stopping.wait(RETRY_S)
+        except SettingsError as error:
+            _log.warning("topics_not_looked_at why=%s", error)
+            return
 
 
 def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:

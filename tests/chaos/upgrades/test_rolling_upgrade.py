@@ -131,9 +131,14 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
 def test_a_worker_waits_until_the_last_node_is_upgraded(
     release: str, members: list[VersionedNode], tmp_path: Path
 ) -> None:
-    for member, version in zip(members, ("today", "today", release), strict=True):
-        member.start(version)
     apis, log = ",".join(member.api for member in members), tmp_path / "worker.log"
+    for member in members:
+        member.start(release)
+    with Client(apis, timeout_s=WITHIN_S) as client:
+        await_ready(client, members)
+    for member in members[:2]:
+        member.stop()
+        member.start()
     worker = Command("worker", "--api", apis, "--handlers", "tests.integration.remote_workers.held_handlers", log=log)
     with closing(worker), Client(apis, timeout_s=WITHIN_S) as client, Client(members[0].api) as upgraded:
         await_ready(client, members)

@@ -38,7 +38,7 @@ def something(rng: random.Random, own: str, other: str) -> bytes:
     identity = Identity(
         cluster=rng.choice([CLUSTER, CLUSTER, "elsewhere"]),
         node=rng.choice(names),
-        protocol_min=rng.choice([0, 1, 1, 1, 7]),
+        protocol_min=rng.choice([0, 1, 1, 1, 8]),
         protocol_max=rng.choice([1, 1, 1, 9]),
         format=rng.choice([0, 1, 2, 2, 2, 3, 60_000]),
     )

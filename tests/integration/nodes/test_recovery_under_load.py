@@ -37,7 +37,7 @@ class Site:
         stack.callback(self.kill_all)
         self.first.start()
         self.client = stack.enter_context(Client(self.api, timeout_s=WITHIN_S))
-        self.new_key()
+        self.first_key = self.new_key()
         self.client.reserve(1)  # a client waits for stopped nodes only once it has reached one
         self.application = stack.enter_context(closing(RunningApplication(self.api, folder)))
 
@@ -105,7 +105,7 @@ def test_an_old_copy_of_the_data_directory_is_refused_until_it_is_restored(site,
     site.first.stop()
     shutil.copytree(site.first.data_dir, copy := tmp_path / "copy")
     site.first.start()
-    assert site.new_key() >= CEILING_STEP  # the ledger might have lacked its last second
+    assert site.new_key() >= site.first_key + CEILING_STEP // 4  # the ledger might have lacked its last second
     site.application.check()
     site.first.stop()
 
@@ -138,7 +138,7 @@ def test_a_snapshot_of_a_running_node_is_refused_even_after_the_heartbeats_have_
 def test_a_grown_cluster_survives_the_loss_of_one_disk_of_two_and_of_all(site):
     first, *others = site.nodes
     site.grow()
-    assert site.new_key() < CEILING_STEP  # a node that joins a running cluster skips no keys
+    assert site.new_key() < site.first_key + CEILING_STEP // 4  # a node that joins a running cluster skips no keys
     site.client.pause("handler:held")
     paused = site.client.submit("held", "paused")
 

@@ -13,7 +13,7 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
-from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP, skip_keys_below
+from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP, KEY_BASES, skip_keys_below
 from quorate.cluster.node.recovery.topics_owner import IDENTITY, IDENTITY_BITS, TopicOwnership
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 
@@ -55,9 +55,11 @@ def test_a_key_is_handed_out_only_below_the_ceiling_in_kafka(parts, kafka: str, 
     ledger, ownership = parts
     ownership.start()
     blocks, topic = KeyBlocks(ledger, ownership.gate), TopicOwner(kafka, topic_prefix)
-    assert blocks.reserve(1, timeout_s=60.0)[0] < topic.read().ceiling == CEILING_STEP
-    skip_keys_below(ledger, CEILING_STEP)
+    first = blocks.reserve(1, timeout_s=60.0)[0]
+    ceiling = topic.read().ceiling
+    assert KEY_BASES.start <= first < ceiling < first + 2 * CEILING_STEP
+    skip_keys_below(ledger, ceiling)
     with pytest.raises(Unavailable, match="key ceiling in Kafka"):
         blocks.reserve(1, timeout_s=3.0)
     ownership.update()
-    assert CEILING_STEP <= blocks.issue_keys(1, 60.0)[0] < topic.read().ceiling
+    assert ceiling <= blocks.issue_keys(1, 60.0)[0] < topic.read().ceiling

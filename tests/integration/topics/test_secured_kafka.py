@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -38,12 +39,13 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics, repair_topic
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.node import Node
+from quorate.cluster.node.recovery import topics_owner
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import DeadFilter
-from quorate.consensus import make_node_certificate
+from quorate.consensus import KeyService, make_node_certificate
 from tests import commands
 from tests.deleted_records import delete_below
 from tests.integration.topics import kafka_tokens
@@ -191,6 +193,23 @@ def test_an_authentication_failure_at_runtime_is_logged_once(
     producer.stop(0.1)
     [line] = [each.getMessage() for each in caplog.records]
     assert line.startswith("kafka_refuses_this_node why=Kafka at ")
+
+
+def test_a_refused_login_does_not_switch_off_the_ownership_check(secured: SecuredKafka, tmp_path: Path, caplog) -> None:
+    caplog.set_level(logging.DEBUG, topics_owner.__name__)
+    [listen], failures = free_addresses(1), []
+    properties = secured.scram(password="changed")
+    settings = NodeSettings(listen=listen, data_dir=tmp_path, kafka_properties=properties).checked()
+    with KeyService(listen, [], tmp_path / "ledger") as ledger:
+        context = SimpleNamespace(settings=settings, ledger=ledger, orders=None, others=None, failed=failures.append)
+        ownership = topics_owner.TopicOwnership(context, None, on_owned=lambda: None, on_caught_up=lambda _: None)
+        ownership.start()
+        until(
+            lambda: caplog.text.count("refused to authenticate") > 1 or ownership.gate.is_owned.is_set(), "it retries"
+        )
+        ownership.stop()
+        ownership.leave()
+    assert (ownership.gate.is_owned.is_set(), failures) == (False, [])
 
 
 def test_a_client_without_a_login_is_pointed_to_the_protocol(

@@ -22,8 +22,9 @@ from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalClusterError
 from quorate.cluster.node.recovery.topics_owner import RUNNING_S
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
-from quorate.cluster.values.task import TaskState
+from quorate.cluster.values.task import CancelState, TaskState
 from quorate.cluster.values.views import DeadFilter
 from tests import commands
 from tests.clusters import Cluster, Clusters
@@ -135,6 +136,19 @@ def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_nam
     taken = commands.run("up", "--dir", tmp_path / "second", "--take-over-topics", token)
     assert taken.returncode == 0, taken.stderr
     until((effects / str(waiting)).exists, "the queued task has not run")
+
+
+def test_new_clusters_share_no_keys_and_do_not_know_each_others(tmp_path: Path, clusters: Clusters) -> None:
+    clients = [clusters.start(1, HANDLERS, name=name).client for name in ("old", "new")]
+    keys = [client.submit("works", str(tmp_path)).result(WITHIN_S) for client in clients]
+    assert abs(keys[0] - keys[1]) > 1_000_000
+    assert max(keys) < 2**53
+    for client, foreign in zip(clients, reversed(keys), strict=True):  # one is below its cluster's keys, and one above
+        assert client.status(foreign).state is TaskState.UNKNOWN
+        assert client.cancel([foreign])[0].state is CancelState.UNKNOWN
+        for option in ("key", "after"):
+            with pytest.raises(Refused, match="never issued"):
+                client.options(**{option: foreign}).submit("works", str(tmp_path))
 
 
 def test_topics_without_an_owner_record_stay_with_the_ledger_that_used_them(

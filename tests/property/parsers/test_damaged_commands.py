@@ -28,6 +28,7 @@ ADD = schedules.add(Schedule(name="s", handler="h", arguments=b"", every_ms=1000
 COMMANDS: dict[str, list[Any]] = {
     "renew": [Opcode.RENEW, SESSION],
     "reserve": [Opcode.RESERVE, SESSION, 2000],
+    "skip": [Opcode.SKIP, 1, 5000, 64],
     "claim": [Opcode.CLAIM, SESSION, [1, 0, 1, 0, 1, 0]],
     "acknowledge": [Opcode.ACKNOWLEDGE, SESSION, [2, 1]],
     "release": [Opcode.RELEASE, SESSION, [1, 1]],

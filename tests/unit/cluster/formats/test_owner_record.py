@@ -28,6 +28,23 @@ def test_who_takes_them_over_names_the_one_before() -> None:
     assert (owner.cluster, owner.offset) == ("c", 5)
 
 
+@pytest.mark.parametrize(
+    ("afters", "valid_offset"),
+    [
+        ([4, 5, 6], 7),
+        ([4, 4], 5),  # the second lost a race
+        ([3, 4, 6], 7),  # the first lost a race against a deleted record
+        ([4, 3], 5),
+        ([4, NOBODY, 6], 7),  # version 0.7 saw no owner
+        ([9], None),  # its writer had read a topic that was replaced since
+    ],
+)
+def test_the_chain_continues_after_kafka_has_deleted_its_first_records(afters, valid_offset) -> None:
+    records = [(offset, encode_owner("a", "n1", 5, after, ceiling=offset)) for offset, after in enumerate(afters, 5)]
+    owner = owner_of(records)
+    assert (owner and (owner.offset, owner.ceiling)) == (valid_offset and (valid_offset, valid_offset))
+
+
 def written_by_0_2(cluster: str, at_ms: int, after: int) -> bytes:
     return bytes(msgpack.packb({"cluster": cluster, "node": "n1", "at_ms": at_ms, "after": after}))
 
@@ -107,4 +124,7 @@ def test_the_ceiling_keeps_keys_exact_in_javascript() -> None:
 
 
 def test_a_ledger_that_kept_no_ceiling_is_assumed_to_have_issued_many_more_keys() -> None:
-    assert [first_key_after_loss(ceiling, 70) for ceiling in (100, 50, 0)] == [100, 10**9 + 70, 10**9 + 70]
+    assert first_key_after_loss(100, 70) == 100
+    without = {first_key_after_loss(ceiling, 70) for ceiling in (50, 0)}
+    assert len(without) == 2  # so two recoveries from one backup get different keys
+    assert min(without) >= 10**9 + 70

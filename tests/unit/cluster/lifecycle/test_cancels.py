@@ -266,7 +266,7 @@ def known(
     outcome: Outcome | None = None, state: ClaimState | None = None, *, session: int = 1, key: int = 9
 ) -> LedgerFacts:
     claim = None if state is None else Claim(key, 0, 3, session, state, False)
-    return LedgerFacts(key=key, outcome=outcome, claim=claim, high_water=100)
+    return LedgerFacts(key=key, outcome=outcome, claim=claim, issued=range(1, 100))
 
 
 def told(one: LedgerFacts, begun: dict[int, int] | None = None, *, silent_nodes: tuple[str, ...] = ()) -> Any:

@@ -43,7 +43,7 @@ def test_a_node_of_the_same_cluster_is_welcome() -> None:
         (replace(HELLO, own=replace(PEER, cluster="d")), None, Reason.ANOTHER_CLUSTER, "'d'"),
         (replace(HELLO, own=replace(PEER, node="a:1")), None, Reason.OWN_ID, "own --listen"),
         (replace(HELLO, to="z:1"), None, Reason.ANOTHER_NODE, "not z:1"),
-        (replace(HELLO, own=replace(PEER, protocol_min=7, protocol_max=9)), None, Reason.PROTOCOL, "7 to 9"),
+        (replace(HELLO, own=replace(PEER, protocol_min=8, protocol_max=9)), None, Reason.PROTOCOL, "8 to 9"),
         (replace(HELLO, own=replace(PEER, format=OWN.format + 2)), None, Reason.FORMAT, "adjacent versions"),
         (HELLO, set(), Reason.CERTIFICATE, "names no node"),
         (HELLO, {"quorate:z:1"}, Reason.CERTIFICATE, "names z:1"),
