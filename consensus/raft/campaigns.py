@@ -28,6 +28,7 @@ from quorate.consensus.raft.elections import LogEnd, PreVote, would_vote
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
 from quorate.consensus.raft.messages import nodes_of
+from quorate.consensus.raft.term_history import terms_to_skip
 from quorate.log_throttle import LogThrottle
 
 LOG = logging.getLogger("quorate.consensus")
@@ -50,6 +51,7 @@ class Campaigns:
         self._pre_vote = PreVote(self._name)
         self._voters: tuple[int, set[str]] = (0, set())  # a term, and the members that voted for this node in it
         self._leader_seen_at = float("-inf")
+        self._may_be_old_copy = not log.is_empty()  # until it hears a leader or skips terms; see `term_history.py`
         self.leader_commit_index = 0  # the highest that a leader has sent to this process
         self._report_from = self._clock() + REPORT_MISSING_EVERY_S / 5  # allow the peers a moment to start
         self._log_throttle = LogThrottle(REPORT_MISSING_EVERY_S)
@@ -71,6 +73,9 @@ class Campaigns:
         if self._log.must_catch_up and not self.unanimous:
             return False  # this node may have lost data, so its own vote counts only if all members agree
         self._pre_vote.end()
+        if self._may_be_old_copy:
+            self.adopt(self._library.term + terms_to_skip(self._environment.rng))
+            self._may_be_old_copy = False
         return True
 
     def _may_lead(self) -> bool:
@@ -169,6 +174,7 @@ class Campaigns:
 
     def on_leader_message(self, peer: str) -> None:
         self._leader_seen_at = self._clock()
+        self._may_be_old_copy = False
         self._pre_vote.end()
         self._library.follow(peer)
 

@@ -22,6 +22,7 @@ from quorate.consensus.raft.elections import LogEnd
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.library import Library
 from quorate.consensus.raft.membership import MembershipHistory, decode_membership_change
+from quorate.consensus.raft.term_history import TermHistory
 from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.disk import DiskFull
 from quorate.consensus.storage.founding import Founding
@@ -49,6 +50,7 @@ class DurableLog:
         memberships: The history of the Raft group's membership, according to the entries in the log.
         must_catch_up: Whether this node may have lost entries that it acknowledged, for example with its disk. While
             this is set, the node votes only in unanimous elections. The flag is stored on disk.
+        terms: The term history of the applied entries.
         founding: The group's founding record, once this node knows that it is committed.
         disk_full: The error message while the disk is full, otherwise `None`.
         flush_count, flush_s: The number of syncs since the start, and their total duration.
@@ -66,6 +68,7 @@ class DurableLog:
         self.memberships = memberships
         self.must_catch_up = storage.must_catch_up
         self.founding = storage.founding
+        self.terms = TermHistory(None)
         self.disk_full: str | None = None
         self.urgent = False  # whether the next `flush` must sync, regardless of the sync interval
         self._environment = environment
@@ -95,6 +98,11 @@ class DurableLog:
     def learn_founding(self, founding: Founding | None) -> None:
         """Keep a committed founding record, unless one is already known. The next `flush` stores it."""
         self.founding = self.founding or founding
+
+    def learn_snapshot(self, head: SnapshotHead) -> None:
+        """Take the founding record and the term history from a snapshot that the state machine has loaded."""
+        self.learn_founding(head.founding)
+        self.terms = TermHistory(head)
 
     def add(self, entry: LogEntry) -> None:
         command, index, term = entry

@@ -85,6 +85,7 @@ class Library:
         _check_version()
         self.members = members
         self._environment = environment
+        self._journal = journal
         with _GLOBALS:  # otherwise a node that another thread builds concurrently could get this node's journal
             _replace_globals(journal, environment.clock, callbacks.receive)
             self.node = _LibraryNode(environment, members, callbacks)
@@ -105,6 +106,7 @@ class Library:
     @commit_index.setter
     def commit_index(self, index: int) -> None:
         self.node._SyncObj__raftCommitIndex = index
+        self._journal.setRaftCommitIndex(index)
 
     @property
     def last_applied(self) -> int:

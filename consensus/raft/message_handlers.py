@@ -10,6 +10,7 @@ IDs such as A9 refer to entries in docs/develop/consensus.md.
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import Any
 
 from quorate.consensus.raft import messages
@@ -21,8 +22,9 @@ from quorate.consensus.raft.environment import Environment, StateMachine
 from quorate.consensus.raft.library import Library, library_node
 from quorate.consensus.raft.proposals import Proposals
 from quorate.consensus.raft.replication import Replication
+from quorate.consensus.raft.term_history import Fork, lacks_entry
 from quorate.consensus.storage.disk import DiskFull
-from quorate.consensus.storage.snapshots import Snapshot, SnapshotStore
+from quorate.consensus.storage.snapshots import Snapshot, SnapshotHead, SnapshotStore
 
 LOG = logging.getLogger("quorate.consensus")
 
@@ -57,6 +59,8 @@ class MessageHandlers:
         self._clock = self._environment.clock
 
     def handle(self, peer: str, message: dict[str, Any]) -> None:
+        if self.fatal_error is not None:
+            return
         problem = messages.validation_error(message)
         if problem is not None:
             LOG.warning("message_refused node=%s peer=%s: the message %s", self._name, peer, problem)
@@ -147,7 +151,7 @@ class MessageHandlers:
         )
         match decision:
             case Divergence():
-                self.fatal_error = RuntimeError(f"{decision.reason}: {self._name} stops")
+                self.fatal_error = Fork(self._name, peer, decision.reason)
             case Mismatch():
                 self._acknowledge(peer, message, decision.next_index, success=False)
             case Accept():
@@ -193,9 +197,12 @@ class MessageHandlers:
             receiver = self._snapshots.receiver(*announced)
             receiver.write(message["offset"], message["data"])
             if receiver.offset == message["size"]:
-                self._install(receiver.finish())
+                self._install(receiver.finish(partial(self._refuse_fork, peer)))
                 self._acknowledge(peer, message, index + 1, success=True)
                 return
+        except Fork as fork:
+            self.fatal_error = fork
+            return
         except DiskFull as full:
             self._log.suspend_writes(full, self._clock())
             return
@@ -211,11 +218,17 @@ class MessageHandlers:
         }
         self._log.acknowledge(peer, answer)
 
+    def _refuse_fork(self, peer: str, head: SnapshotHead) -> None:
+        index = self._library.commit_index
+        term = term_at(self._log.journal, index)
+        if term is not None and lacks_entry(head, index, term):
+            raise Fork(self._name, peer, f"its snapshot lacks entry {index} of term {term}")
+
     def _install(self, snapshot: Snapshot) -> None:
         """Install a snapshot that is verified and on disk. Keep the log if it has the snapshot's last entry (B2)."""
         _, index, term = snapshot.head.last
         was_empty = self._log.is_empty()
-        self._log.learn_founding(snapshot.head.founding)
+        self._log.learn_snapshot(snapshot.head)
         if term_at(self._log.journal, index) != term:
             self._log.reset_to_snapshot(snapshot.head)
         self._machine.install(snapshot)

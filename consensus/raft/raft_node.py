@@ -65,7 +65,7 @@ class RaftNode:
         interval_s = environment.config.sync_interval_s if sync is SyncMode.INTERVAL else 0.0
         log = DurableLog(environment, library, storage, memberships, interval_s)
         if start is not None:
-            log.learn_founding(start.head.founding)
+            log.learn_snapshot(start.head)
         replication = Replication(
             storage.journal,
             storage.snapshots,
@@ -186,6 +186,7 @@ class RaftNode:
                 raise
             if self.log.founding is None:
                 self.log.learn_founding(founding_in(command))
+            self.log.terms.applied(index, term)
             library.last_applied = index
         # If another entry follows soon, its append carries the commit index.
         return applied < until and not self.proposals and not self._machine.proposes_soon()

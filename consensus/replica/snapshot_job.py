@@ -132,7 +132,11 @@ class SnapshotJob:
         self._requested, self._started_at, self._index = False, now, index
         self._replay_bytes = self._bytes = 0
         head = SnapshotHead(
-            last=log[position], before=log[position - 1], members=raft.members_at(index), founding=raft.log.founding
+            last=log[position],
+            before=log[position - 1],
+            members=raft.members_at(index),
+            founding=raft.log.founding,
+            term_starts=raft.log.terms.starts(),
         )
         self._writer = self._store.writer(head)
         self._sections = iter(ledger.freeze())

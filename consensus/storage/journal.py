@@ -8,11 +8,10 @@ An entry reaches the disk in three steps:
 1. `add` appends its record to `_pending`, in memory.
 2. `write` encodes the pending records into `_batch`, the bytes since the last flush, and writes them to the file.
 3. `sync` performs step 2 if necessary, and calls `fdatasync` once for the whole batch. It then appends a *seal* record,
-   which proves after a restart that the batch was flushed.
+   which proves after a restart that the batch was flushed, and stores the commit index.
 
 Raft's term and vote are stored in the *vote slots*, two small redundant files (`votes.py`). Their contents, a `Vote`,
-also record which segments exist and how far the newest was flushed, so that lost data is detected. The commit index is
-not stored, because the leader sends it.
+also record which segments exist and how far the newest was flushed, so that lost data is detected.
 
 There are two kinds of disk error:
 
@@ -103,6 +102,7 @@ class Journal:
         _, last_index, _ = self._entries[-1] if self._entries else (b"", 0, 0)
         self.synced_index = last_index  # the log is flushed up to this index
         self._next_index = last_index + 1 if self._entries else None  # None allows any index
+        self._commit_index = self._sealed_commit_index = min(recovered.commit_index, last_index)
         if not recovered.sealed:
             self._seal()
 
@@ -192,6 +192,7 @@ class Journal:
         try:
             if self._broken is None:
                 with contextlib.suppress(DiskFull):  # entries that cannot be flushed were never acknowledged
+                    self.unsynced |= self._commit_index > self._sealed_commit_index
                     self.sync()
                     with self._handling_errors():
                         self._write_slots(self._slot_contents())
@@ -216,11 +217,12 @@ class Journal:
         return self._slots.vote.voted_for
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        """Do nothing, because a stored commit index could be beyond the end of the log."""
+        """Note the commit index, which is stored with the next flush."""
+        self._commit_index = raftCommitIndex
 
     def getRaftCommitIndex(self) -> int:
-        """Return the index of the log's initial entry, because no commit index is stored."""
-        return 1
+        """Return the highest index that is known to be committed. The log's initial entry always is."""
+        return max(1, self._commit_index)
 
     def onOneSecondTimer(self) -> None:
         """Do nothing. pysyncobj calls this for deferred writes, and this journal has none that need it."""
@@ -317,7 +319,8 @@ class Journal:
     def _seal(self) -> None:
         """Record that everything so far was flushed. The seal is itself flushed with the next batch at the latest."""
         offset = self._synced_bytes
-        self._batch += encode_record(KIND_SEAL, 0, 0, b"", batch=offset, offset=offset, seed=self._seed)
+        committed = self._sealed_commit_index = min(self._commit_index, self.synced_index)  # never beyond the log (A4)
+        self._batch += encode_record(KIND_SEAL, committed, 0, b"", batch=offset, offset=offset, seed=self._seed)
         with contextlib.suppress(DiskFull), self._handling_errors():
             self._slots.mark_end(self._segments[-1].number, offset)
             self._write_batch()

@@ -9,7 +9,8 @@ flush per batch. There are three kinds of record:
 
 - An *entry* is one Raft log entry.
 - A *cut* truncates the log from an index on.
-- A *seal* is written directly after a flush, to show that the flush completed.
+- A *seal* is written directly after a flush, to show that the flush completed. Its index is the commit index that the
+  node knew then, or 0 before version 0.8.
 
 A record is 8-byte aligned: u32 length, u32 CRC32C, u64 index, u64 term, u64 offset of its batch, u8 kind, a constant
 3-byte marker, and the payload. The CRC is seeded from the file's header and the record's offset, so a record from
@@ -155,6 +156,7 @@ class Scan:
     good_bytes: int
     last_index: int  # the highest index of any entry, including truncated ones, or 0 if there is none
     sealed: bool  # whether the last valid record is a seal
+    commit_index: int  # from the last seal, or 0 if there is none
     proof: int | None  # offset of a later record that proves the invalid bytes were flushed and so are corrupt
 
 
@@ -165,7 +167,7 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
     well under a second.
     """
     offset, size, seed = header.size_bytes, len(data), header.seed
-    last_index, kind = 0, KIND_ENTRY
+    last_index, commit_index, kind = 0, 0, KIND_ENTRY
     unpack, header_bytes, view, append = _RECORD.unpack_from, _RECORD.size, memoryview(data), entries.append
     # The index that the next entry must have. An entry is `(command, index, term)`.
     expected = entries[-1][1] + 1 if entries else None
@@ -191,11 +193,15 @@ def scan(data: bytes, header: Header, entries: list[LogEntry]) -> Scan:
                 _, first_index, _ = entries[0]
                 del entries[max(0, index - first_index) :]
             expected = entries[-1][1] + 1 if entries else None
-        elif kind != KIND_SEAL:
+        elif kind == KIND_SEAL:
+            commit_index = index
+        else:
             raise Damaged(offset, f"its record has the unknown kind {kind}")
         offset = next_record
     proof = _find_later_batch(data, offset, seed) if offset < size else None
-    return Scan(good_bytes=offset, last_index=last_index, sealed=kind == KIND_SEAL, proof=proof)
+    return Scan(
+        good_bytes=offset, last_index=last_index, sealed=kind == KIND_SEAL, commit_index=commit_index, proof=proof
+    )
 
 
 def _find_later_batch(data: bytes, invalid_at: int, seed: int) -> int | None:

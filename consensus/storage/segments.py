@@ -79,6 +79,7 @@ class RecoveredJournal:
     header: Header
     end_bytes: int
     sealed: bool
+    commit_index: int
     repairs: list[str]
 
 
@@ -100,10 +101,11 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Rec
         raise DataDirectoryError(
             f"{names[max(names)]} is newer than the vote files, which must have been replaced by old copies: {REJOIN_ADVICE}"
         )
-    segments, entries = [], list[LogEntry]()
+    segments, entries, commit_index = [], list[LogEntry](), 0
     for number in sorted(names):
         segment, header, result = _read_segment(disk, number, names[number], entries, cluster, node)
         segments.append(segment)
+        commit_index = max(commit_index, result.commit_index)
         size = disk.size_bytes(segment.name)
         synced_bytes = expected.synced_bytes if number == expected.last_segment else size
         # The valid records end before the flushed length, or a later record proves that the bad bytes were flushed.
@@ -117,6 +119,7 @@ def read_segments(disk: Disk, expected: Vote, *, cluster: str, node: str) -> Rec
         header=header,
         end_bytes=result.good_bytes,
         sealed=result.sealed,
+        commit_index=commit_index,
         repairs=repairs,
     )
 

@@ -5,7 +5,7 @@ A snapshot is a copy of the ledger. A log entry is `(command, index, term)`.
 A file `snapshot-<index>-<term>` has a header, sections, and finally the SHA-256 of all preceding bytes. A section is a
 u64 length, u32 CRC32C, u16 name length, u16 version, the name and the data. The first section, `head`, has the last two
 log entries and the members, and the others have the ledger's tables. The header names the node that wrote the file,
-which is another node if the snapshot was received, and has the founding record (`founding.py`) if there is one.
+which is another node if the snapshot was received, and has the founding record (`founding.py`) and the term history.
 
 A snapshot is written under a temporary name, flushed and renamed, and then the directory is flushed. If the newest one
 is corrupt, the node uses the older one, to which the journal reaches back. If both are corrupt, it refuses to start.
@@ -54,12 +54,16 @@ def is_snapshot(name: str) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SnapshotHead:
-    """The last entry that a snapshot covers, the entry before it, and the group at that point."""
+    """The last entry that a snapshot covers, the entry before it, and the group at that point.
+
+    `term_starts` has the `(index, term)` of the first entry of each recent term. Versions before 0.8 store none.
+    """
 
     last: LogEntry
     before: LogEntry
     members: tuple[str, ...]
     founding: Founding | None = None
+    term_starts: tuple[tuple[int, int], ...] = ()
 
     @property
     def index(self) -> int:
@@ -134,7 +138,7 @@ class SnapshotStore:
             return _index_and_term(names[-KEPT])[0] if len(names) >= KEPT else None
 
     def writer(self, head: SnapshotHead) -> SnapshotWriter:
-        extra = () if head.founding is None else (head.founding.plain(),)
+        extra = (head.founding and head.founding.plain(), head.term_starts)
         header = encode_header(FileKind.SNAPSHOT, cluster=self._cluster, node=self._node, extra=extra)
         return SnapshotWriter(self._next_temporary("writing"), header, head, self._install)
 
@@ -309,8 +313,11 @@ class SnapshotReceiver:
             raise ValueError(f"received more than the announced {size_bytes} bytes of a snapshot")
         self._file.append(chunk)
 
-    def finish(self) -> Snapshot:
-        """Verify, flush and rename the snapshot. If it is not the announced one, delete it and raise `ValueError`."""
+    def finish(self, check: Callable[[SnapshotHead], None] = lambda _head: None) -> Snapshot:
+        """Verify, flush and rename the snapshot. If it is not the announced one, delete it and raise `ValueError`.
+
+        `check` may raise to keep the snapshot from replacing the stored ones.
+        """
         index, term, size_bytes, sha256 = self.wanted
         try:
             read = partial(self._disk.read, self._file.name)
@@ -323,6 +330,7 @@ class SnapshotReceiver:
         except (ValueError, DataDirectoryError) as error:
             self._file.remove()
             raise ValueError(f"a received snapshot was discarded: {error}") from error
+        check(snapshot.head)
         self._file.install(lambda name: self._install(name, snapshot.head.last))
         return snapshot
 
@@ -354,8 +362,7 @@ def read_snapshot(read: Read, size_bytes: int, name: str, cluster: str | None) -
         raise Damaged(end, "its SHA-256 does not match")
     if not sections or sections[0][0] != _HEAD:
         raise Damaged(header.size_bytes, "the first section is not the snapshot head")
-    founding = founding_from(header.extra[0]) if header.extra else None
-    return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1]), founding), sections=sections[1:])
+    return Snapshot(head=_decode_head(msgpack.unpackb(sections[0][1]), header.extra), sections=sections[1:])
 
 
 def _read_section(read: Read, offset: int, end: int, digest: Callable[[bytes], None]) -> tuple[tuple[str, bytes], int]:
@@ -378,14 +385,15 @@ def _read_section(read: Read, offset: int, end: int, digest: Callable[[bytes], N
     return (data[:name_length].decode(), data[name_length:]), stop
 
 
-def _decode_head(value: Any, founding: Founding | None) -> SnapshotHead:
+def _decode_head(value: Any, extra: tuple[Any, ...]) -> SnapshotHead:
     try:
         last, before, members = value
         return SnapshotHead(
             last=(last[0], last[1], last[2]),
             before=(before[0], before[1], before[2]),
             members=tuple(members),
-            founding=founding,
+            founding=founding_from(extra[0]) if extra else None,
+            term_starts=tuple((int(index), int(term)) for index, term in extra[1]) if len(extra) > 1 else (),
         )
     except (TypeError, ValueError, IndexError, KeyError) as error:
         raise Damaged(0, "the snapshot head is invalid") from error

@@ -20,6 +20,7 @@ from tests.simulation.checkers.raft import Violation
 from tests.simulation.machines.node import SimNode
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import Plan, draw_plan
+from tests.simulation.runs.old_copies import OldCopies
 from tests.simulation.runs.workload import note
 
 CALL_S = 5.0
@@ -401,7 +402,7 @@ def c3_a_restarted_node_gets_no_old_answers(scenario: Scenario) -> None:
     leader.clock.slowness = 50.0
     scenario.notes(follower, 5)
     scenario.advance(0.01)
-    follower.crash(power=False)
+    follower.wipe()  # so that it applies its predecessor's entries only once it has a leader, and calls of its own
     follower.start()
     leader.clock.slowness = 1.0
     scenario.until(lambda: follower.replica.session is not None, within_s=10.0)
@@ -566,6 +567,20 @@ def g4b_wrong_founders_are_repaired(scenario: Scenario) -> None:
     scenario.cluster.checkers.voters.excused.clear()
 
 
+def i20_old_copies_overwrite_nothing(scenario: Scenario) -> None:
+    """I20: two voters come back from copies that were made during a stop, and elect a leader before the third starts."""
+    cluster, copies = scenario.cluster, OldCopies(scenario.cluster)
+    scenario.committed(scenario.one_by_one(scenario.leader(), 40))
+    for node in cluster.nodes.values():
+        node.crash(power=False)
+    copies.copy_disks()
+    for node in cluster.nodes.values():
+        node.start()
+    scenario.committed(scenario.one_by_one(scenario.leader(), 10))
+    cluster.heal()
+    copies.put_back(fill_the_log, head_start_s=6)
+
+
 SCENARIOS: dict[str, tuple[Callable[[Scenario], None], int]] = {  # (script, number of nodes)
     "A1": (a1_a_snapshot_commits_nothing, 3),
     "A2": (a2_late_entries_cut_nothing, 3),
@@ -592,6 +607,9 @@ SCENARIOS: dict[str, tuple[Callable[[Scenario], None], int]] = {  # (script, num
     "G3": (g3_a_node_of_another_group_is_ignored, 3),
     "G4": (g4_a_node_with_wrong_founders_does_not_lead, 3),
     "G4b": (g4b_wrong_founders_are_repaired, 3),
+    "I20": (i20_old_copies_overwrite_nothing, 3),
+    "I20b": (i20_old_copies_overwrite_nothing, 3),  # with snapshots
+    "I20c": (i20_old_copies_overwrite_nothing, 3),
 }
 
 
@@ -607,7 +625,7 @@ def plan_of(name: str) -> Plan:
         interval=False,
         misconfigured_s=5.0 if name == "G2" else 0.0,
         chunk_bytes=128 * 1024 if name == "A5" else 200,
-        snapshot_entries=30 if name in ("A1", "A5", "A6", "B2") else 10_000,
+        snapshot_entries=30 if name in ("A1", "A5", "A6", "B2", "I20b", "I20c") else 10_000,
         segment_bytes=64 * 1024,
     )
 
@@ -616,4 +634,5 @@ def play_scenario(name: str, cluster: Cluster) -> None:
     """Run a scenario and heal the cluster. Raises `Violation`."""
     scenario = Scenario(cluster)
     SCENARIOS[name][0](scenario)
-    cluster.heal()
+    if not cluster.is_forked:
+        cluster.heal()

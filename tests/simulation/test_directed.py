@@ -38,6 +38,9 @@ BREAKS = {  # scenario -> the invariant that its mutant violates
     "G3": "I17",
     "G4": "I19",
     "G4b": "I19",
+    "I20": "I20",
+    "I20b": "I20",
+    "I20c": "I20",
 }
 
 

@@ -139,7 +139,7 @@ class Checkers:
             self.group.stepped(change)
 
     def sent(self, sender: str, receiver: str, message: dict[str, Any]) -> None:
-        if sender not in self.observed:
+        if sender not in self.observed or self._cluster.is_forked:
             return
         node = self._cluster.nodes[sender]
         kind = message["type"]

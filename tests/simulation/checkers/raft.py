@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from quorate.consensus.raft.membership import MEMBERSHIP, decode_membership_change
+from quorate.consensus.raft.term_history import TERM_STEP
 
 if TYPE_CHECKING:
     from tests.simulation.machines.node import SimNode
@@ -105,7 +106,7 @@ class OldLeadersStepDown:
         now_s = node.cluster.timeline.now_s
         if observed.leads and observed.term > self.newest_term:
             self.newest_term, self._newest_since_s = observed.term, now_s
-            if observed.term > TERMS_MAX:
+            if observed.term % TERM_STEP > TERMS_MAX:
                 raise Violation("I17", f"{node.name} leads term {observed.term} after {now_s:.0f} s")
         elif observed.leads and observed.term < self.newest_term:
             for_s = now_s - max(self._newest_since_s, node.awake_since_s)

@@ -140,6 +140,13 @@ class SimDisk:
         self._durable: dict[str, _Inode] = {}
         self._changes: list[tuple[str, str, str, _Inode | None]] = []  # directory changes since its last sync
 
+    def copy(self) -> SimDisk:
+        """Return a disk with the files as they can be read now."""
+        copy = SimDisk(Random(0), self.wait)
+        for name, inode in self._entries.items():
+            copy._entries[name] = copy._durable[name] = _Inode(bytearray(inode.data), synced_bytes=len(inode.data))
+        return copy
+
     # -- the interface that the storage code uses
 
     def names(self) -> list[str]:

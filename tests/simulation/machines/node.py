@@ -83,7 +83,7 @@ class SimNode:
     @property
     def is_checked(self) -> bool:
         """Whether the checkers watch this node. A node of another group has its own history, so they do not."""
-        return self.name in self.cluster.nodes
+        return self.name in self.cluster.nodes and not self.cluster.is_forked
 
     def start(self) -> None:
         """Start a new process on this machine. If the disk is full, try again later."""
@@ -207,6 +207,9 @@ class SimNode:
         if isinstance(error, DataDirectoryError) and self.rotted and not self.rot_is_harmless:
             self.crash(power=False)
             self.state = State.DAMAGED
+        elif cluster.is_forked:  # a supervisor restarts the node
+            self.crash(power=False)
+            cluster.timeline.after(RETRY_START_S, self.start)
         elif code in (errno.EIO, errno.ENOSPC) and self.failed_io:
             # After a failed sync the page cache cannot be trusted, so reboot the machine.
             self.crash(power=code == errno.EIO)

@@ -143,6 +143,10 @@ def stored_commit_index() -> None:
     MessageHandlers._apply_append = take_and_store  # type: ignore[method-assign]
 
 
+def no_stored_commit_index() -> None:
+    Journal.getRaftCommitIndex = lambda self: 1
+
+
 def no_checksums() -> None:
     records.crc32c = lambda *_: 0  # type: ignore[assignment]
     snapshots.crc32c = lambda *_: 0  # type: ignore[assignment]
@@ -174,7 +178,7 @@ def chunks_are_not_numbered() -> None:
             message = {**message, "offset": receiver.offset}
         original(self, peer, message)
 
-    def finish(self: Any) -> Any:
+    def finish(self: Any, _check: Any = None) -> Any:
         index, term, *_ = self.wanted
         data = self._disk.read(self._file.name)
         self._file.install(lambda name: self._install(name, (b"", index, term)))

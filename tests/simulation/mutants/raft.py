@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from quorate.consensus.raft import membership
+from quorate.consensus.raft import campaigns, membership
 from quorate.consensus.raft import message_handlers as handlers
 from quorate.consensus.raft import raft_node as binding
 from quorate.consensus.raft.append_check import Accept, Mismatch, check_append
@@ -158,3 +158,11 @@ def no_pre_vote() -> None:
 def following_is_no_vote() -> None:
     adopt = Campaigns.adopt
     Campaigns.adopt = lambda self, term, vote=None: adopt(self, term)  # type: ignore[method-assign]
+
+
+def snapshots_of_forks_are_installed() -> None:
+    handlers.lacks_entry = lambda *_: False
+
+
+def no_terms_are_skipped() -> None:
+    campaigns.terms_to_skip = lambda _: 0

@@ -79,6 +79,9 @@ MUTANTS = {
     "G4b": Mutant("wrong founders are not repaired", agreement.wrong_founders_are_not_repaired),
     "I18": Mutant("a binding ends when its task finishes", fan_out.bindings_end_with_their_task),
     "I18b": Mutant("equal calls of a fan-out are not numbered", fan_out.equal_calls_are_not_numbered),
+    "I20": Mutant("a restarted node has forgotten its commit index", disk.no_stored_commit_index),
+    "I20b": Mutant("a snapshot of a fork is installed", raft.snapshots_of_forks_are_installed),
+    "I20c": Mutant("a fork uses the same terms again", raft.no_terms_are_skipped),
     "E1": Mutant("one entry back a round, once for each message", raft.one_entry_back_a_round),
     "A6": Mutant(
         "chunks of a snapshot are not numbered nor is it checked before it has its name", disk.chunks_are_not_numbered

@@ -45,6 +45,7 @@ class Cluster:
         self._traces = trace
         self.digest = 0
         self.steps = 0
+        self.is_forked = False  # old copies are running, so the nodes need not agree
         self.sync = SyncMode.INTERVAL if plan.interval else SyncMode.ALWAYS
         self.config = LedgerConfig(
             election_max_s=ELECTION_MAX_S,

@@ -17,6 +17,7 @@ QUIET_START_S = 1.5  # time to elect a leader before the first fault
 MISTAKES_MAX = 3  # of each kind in one run
 MISCONFIGURED_SHARE = 0.3
 INTERVAL_SHARE = 0.2
+OLD_COPIES_SHARE = 0.3
 LEADER = -1  # as a fault's node: the leader at the time the fault starts
 
 
@@ -122,6 +123,7 @@ class Plan:
     kinds: tuple[Kind, ...]
     faults: tuple[Fault, ...]
     misconfigured_s: float = 0.0  # for so long after the start, one founder has other peers than the rest
+    copied_s: float = 0.0  # when the disks are copied for `old_copies.py`; 0 means never
 
 
 def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
@@ -155,6 +157,7 @@ def draw_plan(seed: int, *, run_s: float = RUN_S) -> Plan:
         kinds=kinds + mistakes,
         faults=tuple(sorted(faults, key=lambda fault: fault.at_s)),
         misconfigured_s=operator.uniform(1.0, 4.0) if operator.random() < MISCONFIGURED_SHARE else 0.0,
+        copied_s=operator.uniform(QUIET_START_S, run_s) if operator.random() < OLD_COPIES_SHARE else 0.0,
     )
 
 

@@ -12,10 +12,11 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
 from tests.simulation.checkers.raft import Violation
-from tests.simulation.directed import plan_of, play_scenario
+from tests.simulation.directed import fill_the_log, plan_of, play_scenario
 from tests.simulation.mutants.registry import switch_off
 from tests.simulation.runs.cluster import Cluster
 from tests.simulation.runs.faults import Fault, Plan, draw_plan
+from tests.simulation.runs.old_copies import OldCopies
 
 SHRINK_RUNS_MAX = 200
 
@@ -50,8 +51,18 @@ def run_scenario(name: str, *, mutant: str | None = None, trace: bool = False) -
     return run_plan(plan_of(name), mutant=mutant, trace=trace, play=functools.partial(play_scenario, name))
 
 
+def play_plan(cluster: Cluster) -> None:
+    if not cluster.plan.copied_s:
+        cluster.run()
+        return
+    copies = OldCopies(cluster)
+    cluster.timeline.at(cluster.plan.copied_s, copies.copy_disks)
+    cluster.run()
+    copies.put_back(fill_the_log)
+
+
 def run_plan(
-    plan: Plan, *, mutant: str | None = None, trace: bool = False, play: Callable[[Cluster], None] = Cluster.run
+    plan: Plan, *, mutant: str | None = None, trace: bool = False, play: Callable[[Cluster], None] = play_plan
 ) -> Result:
     random.seed(plan.seed)  # pysyncobj draws its election timeouts from the global generator
     logging.disable(logging.CRITICAL)

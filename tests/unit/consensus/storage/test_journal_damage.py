@@ -127,3 +127,20 @@ def test_damage_names_the_file_and_the_byte_and_how_to_rejoin() -> None:
 
     with pytest.raises(DataDirectoryError, match=rf"{name} is damaged at byte {place - 36} .*: move the data"):
         opened(damaged)
+
+
+def test_the_commit_index_survives_a_restart_but_never_passes_the_flushed_entries() -> None:
+    disk = new_disk()
+    journal = opened(disk).journal
+    for index in (1, 2, 3):
+        journal.add(b"entry", index, 1)
+    journal.setRaftCommitIndex(2)
+    journal.sync()
+    journal.add(b"entry", 4, 1)
+    journal.setRaftCommitIndex(4)
+    disk.crash(power=False)
+    journal = opened(disk).journal
+    assert journal.getRaftCommitIndex() == 2
+    journal.setRaftCommitIndex(3)
+    journal._destroy()
+    assert opened(disk).journal.getRaftCommitIndex() == 3

@@ -203,4 +203,6 @@ def test_a_record_copied_to_another_place_or_hidden_in_a_payload_counts_for_noth
 
 def test_zeros_behind_the_end_are_a_torn_tail() -> None:
     data = batch(HEADER_DATA, (KIND_ENTRY, 1, b"a"))
-    assert scanned(data + bytes(5000))[1] == Scan(good_bytes=len(data), last_index=1, sealed=False, proof=None)
+    assert scanned(data + bytes(5000))[1] == Scan(
+        good_bytes=len(data), last_index=1, sealed=False, commit_index=0, proof=None
+    )
