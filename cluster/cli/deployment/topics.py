@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from dataclasses import asdict
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.cluster.cli.outcome import JsonOption, reporting_errors
+from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, reporting_errors
 from quorate.cluster.cli.tables import new_table, print_table
 from quorate.cluster.cli.terminal import echo, print_json
 from quorate.cluster.values.configuration.kafka_properties import kafka_access, properties_of_environment
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.settings import NodeSettings
+
+if TYPE_CHECKING:
+    from quorate.cluster.kafka.topics.topic_survey import TopicState
 
 ALL_CORRECT = "all topics are configured correctly"
 KafkaConfigOption = Annotated[
@@ -33,9 +37,11 @@ def topics(
     ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Check that the cluster's Kafka topics exist and are configured correctly. Changes nothing."""
+    """Check that the cluster's Kafka topics exist and are configured correctly. Changes nothing.
+
+    Exits with status 1 if an existing topic needs a change, unless --commands is given.
+    """
     # Imported late so that other commands start faster without Kafka.
-    from quorate.cluster.kafka.topics.topic_rules import OPTIONAL
     from quorate.cluster.kafka.topics.topic_survey import commands, survey
 
     with reporting_errors():
@@ -47,13 +53,25 @@ def topics(
         return
     if json_output:
         print_json([asdict(topic) for topic in surveyed])
-        return
+    else:
+        _print_topics(surveyed)
+    if any(topic.is_wrong for topic in surveyed):
+        raise typer.Exit(EXIT_FAILED)
+
+
+def _print_topics(surveyed: Sequence[TopicState]) -> None:
+    from quorate.cluster.kafka.topics.topic_rules import OPTIONAL
+
     wrong = sum(not topic.is_good for topic in surveyed)
     title = f"{wrong} of {len(surveyed)} topics need changes: see --commands" if wrong else ALL_CORRECT
     table = new_table("topic", "partitions", "replicas", wrapped=["changes needed"], title=title)
     for topic in surveyed:
         # `to_have` is the minimum number of partitions, and `to_set` has the topic settings to correct.
         changes = [f"{topic.to_have} partitions"] if topic.lacks_partitions else []
+        if topic.lacks_replicas:
+            changes.append(
+                f"{topic.copies_wanted} replicas{'' if topic.reassignment else ' (start all brokers first)'}"
+            )
         changes += [
             f"{name}={value}{' (optional)' if name in OPTIONAL else ''}" for name, value in topic.to_set.items()
         ]

@@ -8,9 +8,19 @@ from typing import Any
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
+from quorate.cluster.values.configuration.kafka_access import KafkaAccess
+
+REPLICAS_MAX = 3
 OFFSETS_TOPIC = "__consumer_offsets"
 DEFAULT_REPLICAS = "default.replication.factor"
 TIMEOUT_S = 2.0
+
+
+def wanted_replicas(kafka: KafkaAccess | str, admin: AdminClient, metadata: Any) -> int:
+    """Return the replication factor of Quorate's topics: one replica for each broker, running or not, up to three."""
+    known = max(len(metadata.brokers), len(set(KafkaAccess.of(kafka).addresses.split(","))))
+    # One bootstrap address may stand for many brokers.
+    return min(REPLICAS_MAX, known if known >= REPLICAS_MAX else max(known, expected_brokers(admin, metadata)))
 
 
 def expected_brokers(admin: AdminClient, metadata: Any) -> int:

@@ -26,7 +26,7 @@ from quorate.cluster.kafka.access.clients import new_admin, reading
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
-from quorate.cluster.kafka.topics.expected_brokers import expected_brokers
+from quorate.cluster.kafka.topics.expected_brokers import REPLICAS_MAX, wanted_replicas
 from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, TIMESTAMP_TYPE, is_optional, wanted_settings
 from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -34,7 +34,6 @@ from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import partitions_of
 from quorate.log_throttle import LogThrottle
 
-REPLICAS_MAX = 3
 BROKERS_WITHIN_S = 15.0  # how long to wait for more brokers before creating topics
 LEADER_LOOKUP_INTERVAL_S = 60.0  # how often `RecordDeleter` looks up the partition leaders
 METADATA_TIMEOUT = Backoff(0.5, 4.0)  # of a leader lookup; a deletion is skipped if its lookup fails
@@ -56,7 +55,7 @@ def ensure_topics(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int
     accepts it. That may also drop settings that the policy allows. `repair_topics` applies those afterward, and decides
     whether the node can run without the rest.
 
-    Raises `Unavailable` if the broker does not answer, and `SettingsError` if it refuses.
+    Raises `Unavailable` if Kafka does not answer or lacks brokers, and `SettingsError` if it refuses.
     """
     admin, metadata = connect(kafka, timeout_s, topics)
     missing = [topic for topic in topics if topic not in metadata.topics]
@@ -104,29 +103,22 @@ def _creation_error(future: Future[Any], timeout_s: float) -> KafkaError | None:
 
 
 def _await_brokers(kafka: KafkaAccess | str, admin: AdminClient, metadata: Any, topic: str) -> int:
-    """Wait briefly for the brokers that are configured or known to Kafka, and return how many are up.
+    """Wait until enough brokers are up for a new topic's replicas, and return their number. Raises `Unavailable`.
 
-    Kafka lists only running brokers, and a topic that is created while only one is up keeps a single replica forever.
+    A topic that is created while only one broker is up would keep a single replica forever.
     """
-    count, configured = len(metadata.brokers), len(KafkaAccess.of(kafka).addresses.split(","))
-    expected = configured
-    if max(count, configured) < REPLICAS_MAX:  # one bootstrap address may stand for many brokers
-        expected = max(configured, expected_brokers(admin, metadata))
-    deadline = time.monotonic() + BROKERS_WITHIN_S
-    while count < min(expected, REPLICAS_MAX):
-        if time.monotonic() >= deadline:
-            _log.warning(
-                "topics_get_few_copies brokers=%d named=%d expected=%d: no more brokers are available, so new topics "
-                "get fewer replicas",
-                count,
-                configured,
-                expected,
-            )
-            break
-        time.sleep(METADATA_POLL_S)
-        with contextlib.suppress(KafkaException):
-            count = len(admin.list_topics(topic, timeout=METADATA_TIMEOUT.max_s).brokers)
-    return count
+    count, wanted = len(metadata.brokers), wanted_replicas(kafka, admin, metadata)
+    for _ in polling(BROKERS_WITHIN_S, METADATA_POLL_S):
+        if count < wanted:
+            with contextlib.suppress(KafkaException):
+                count = len(admin.list_topics(topic, timeout=METADATA_TIMEOUT.max_s).brokers)
+        if count >= wanted:
+            return count
+    raise Unavailable(
+        f"topic {topic} is not created, because it needs {wanted} replicas and only {count} of Kafka's brokers are up: "
+        "start the others. If Kafka has no more brokers, list each only once in --kafka, and correct its "
+        "default.replication.factor"
+    )
 
 
 def new_topic(topic: str, brokers: int, nodes: int) -> NewTopic:

@@ -164,8 +164,8 @@ def _clocks(machines: Sequence[MachineView]) -> Iterator[Finding]:
 
 def _topics(machines: Sequence[MachineView]) -> Iterator[Finding]:
     if problems := sorted({problem for machine in machines for problem in machine.topics}):
-        sentence = f"{len(problems)} topics are missing or misconfigured, for example {problems[0]}"
-        yield _error("Kafka", f"{sentence}: run `quorate topics` for details")
+        sentence = f"{len(problems)} topics lack replicas, partitions or settings, for example {problems[0]}"
+        yield _error("Kafka", f"{sentence}: run `quorate topics` for details, and with --commands for the repair")
 
 
 def _machine(machine: MachineView, now: datetime) -> Iterator[Finding]:

@@ -91,7 +91,7 @@ def _check_kafka(
         refusal = "" if is_running else ownership_error(settings)
     except (SettingsError, Unavailable) as error:
         return str(error), ()
-    return refusal, tuple(one.topic for one in found if not one.is_good and not one.is_missing)
+    return refusal, tuple(one.topic for one in found if one.is_wrong)
 
 
 def ownership_error(settings: NodeSettings) -> str:

@@ -52,19 +52,14 @@ def adjust_topics(settings: NodeSettings, count_voters: Callable[[], int], stopp
 
 def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:
     kafka, prefix = settings.kafka_access, settings.prefix
-    replicas = _repair(settings, dry_run=False)
+    _repair(settings, dry_run=False)
     if settings.history_mb:
         set_size_limit(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
-    if replicas == 1 and settings.acks == "all":
-        _log.warning(
-            "acks_all_of_one_copy: the topics have only one replica, so losing a broker loses tasks even with --acks all; "
-            "see docs/operate/topics.md"
-        )
     add_partitions(kafka, [tasks_topic(prefix)], nodes=count_voters())
 
 
-def _repair(settings: NodeSettings, *, dry_run: bool) -> int:
-    """Apply the wanted settings to all topics, and return their lowest replication factor."""
+def _repair(settings: NodeSettings, *, dry_run: bool) -> None:
+    """Apply the wanted settings to all topics."""
     kafka, prefix = settings.kafka_access, settings.prefix
     others = [history_topic(prefix), owner_topic(prefix), *legacy_topics(prefix)]
-    return repair_topics(kafka, keyed_topics(prefix), if_present=others, acks=settings.acks, dry_run=dry_run)
+    repair_topics(kafka, keyed_topics(prefix), if_present=others, acks=settings.acks, dry_run=dry_run)

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import json
+import subprocess
 import threading
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.topics import topic_admin
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.local.dev_broker import DevBroker
-from quorate.cluster.values.log.topics import all_topics
+from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.log.topics import all_topics, tasks_topic
+from tests import commands
 from tests.clusters import Clusters
 from tests.waiting import until
 
@@ -41,22 +46,42 @@ def trio(kafka_parts: None, tmp_path: Path) -> Iterator[Trio]:
     made.stop()
 
 
-def test_topics_get_three_replicas_even_if_one_broker_starts_first(
-    trio: Trio, topic_prefix: str, monkeypatch: pytest.MonkeyPatch
+def test_no_topic_is_created_while_brokers_are_missing_and_one_with_too_few_replicas_gets_its_repair(
+    trio: Trio, topic_prefix: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr(topic_admin, "BROKERS_WITHIN_S", WITHIN_S)  # a busy machine starts two brokers slowly
     first, *others = trio.brokers
     first.start()
+    monkeypatch.setattr(topic_admin, "BROKERS_WITHIN_S", 0.2)
+    with pytest.raises(Unavailable, match="needs 3 replicas and only 1"):
+        ensure_topics(first.bootstrap, all_topics(topic_prefix))  # one bootstrap address, as with Strimzi
+    assert all(one.is_missing for one in survey(first.bootstrap, topic_prefix, nodes=3))
+    admin, single = new_admin(first.bootstrap), tasks_topic(topic_prefix)
+    admin.create_topics([topic_admin.new_topic(single, brokers=1, nodes=3)])[single].result(WITHIN_S)
 
     def start_others() -> None:
         for broker in others:
             broker.start()
 
+    monkeypatch.setattr(topic_admin, "BROKERS_WITHIN_S", WITHIN_S)  # a busy machine starts two brokers slowly
     later = threading.Thread(target=start_others)
     later.start()
-    ensure_topics(first.bootstrap, all_topics(topic_prefix))  # one bootstrap address, as with Strimzi
+    ensure_topics(first.bootstrap, all_topics(topic_prefix))
     later.join()
-    assert {one.copies for one in survey(trio.address, topic_prefix, nodes=3)} == {3}
+
+    def lacking() -> list[str]:
+        return [one.topic for one in survey(trio.address, topic_prefix, nodes=3) if one.copies != 3]
+
+    assert lacking() == [single]
+    words = "topics", "--kafka", trio.address, "--prefix", topic_prefix
+    assert "3 replicas" in commands.output_of(*words, status=1)
+    write_plan, reassign = commands.output_of(*words, "--commands").splitlines()[:2]
+    subprocess.run(write_plan, shell=True, cwd=tmp_path, check=True)
+    assert reassign.startswith("kafka-reassign-partitions.sh ")
+    plan = json.loads((tmp_path / reassign.split()[-1]).read_text())["partitions"]
+    assert [(one["topic"], one["partition"], len(set(one["replicas"]))) for one in plan] == [
+        (single, n, 3) for n in range(6)
+    ]
+    assert len({one["replicas"][0] for one in plan}) == 1  # the broker that has the data stays the leader
 
 
 @pytest.mark.alone

@@ -115,6 +115,8 @@ def test_the_printed_commands_create_and_repair_the_topics(kafka: str, topic_pre
         "partitions": 6,
         "to_have": 6,
         "copies": 1,
+        "copies_wanted": 1,
+        "reassignment": [],
         "to_set": {},
         "unknown": "",
     }
@@ -147,7 +149,7 @@ def test_the_task_topic_gets_two_partitions_per_voter_and_legacy_topics_count_on
     ensure_topics(kafka, [topic, legacy], nodes=3)
 
     def partitions() -> dict[str, int]:
-        shown = json.loads(commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--json"))
+        shown = json.loads(commands.run("topics", "--kafka", kafka, "--prefix", topic_prefix, "--json").stdout)
         return {one["topic"]: one["partitions"] for one in shown if not one["is_missing"]}
 
     until(lambda: partitions() == {topic: 6, legacy: 6}, "the broker has both topics")
