@@ -160,7 +160,7 @@ class DependencyChecker:
         for key, task in world.submits.items():
             hooks = self._hooks.get(key, set())
             # A restored ledger has forgotten the key of the first hook.
-            if sum(world.invariants.starts[hook] > 0 for hook in hooks) > 1 + bool(world.restores.lost_below):
+            if sum(world.invariants.starts[hook] > 0 for hook in hooks) > 1 + bool(world.restores.loss.below):
                 return f"two hooks: key {key} has {hooks}"
             is_declared = task.handler not in (GARBAGE, RENAMED) and world.handlers[task.handler].on_dead
             if is_declared and self._outcome(key) in DEAD and not hooks:

@@ -71,7 +71,7 @@ class Hosting:
         self._turn_s = float("inf")
         workers.wake = node.keys.workers.on_change = partial(self._turn_in, 0.001)
         clients: Any = node.scanner, Producer(world, node), node
-        workers.open(Host(context, node.router, TaskReports(), workers.totals, *clients, world.restores.lost_below))
+        workers.open(Host(context, node.router, TaskReports(), workers.totals, *clients, world.restores.loss))
 
     @property
     def sites(self) -> list[AgentSite]:

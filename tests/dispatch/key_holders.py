@@ -11,6 +11,7 @@ from quorate.cluster.node.recovery import ledger_rebuild, rollback
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.values.formats.ledger_progress import LedgerProgress
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.refusals import refuse_key
 from tests.dispatch.invariants import Violation
 from tests.dispatch.mutant import Mutant
@@ -29,6 +30,9 @@ class KeyHolder:
     def __init__(self, world: World, handler: str, block: int) -> None:
         self._world, self._handler, self._block = world, handler, block
         self._keys: list[int] = []
+        is_noticed = all(change.action != "roll_back_unnoticed" for change in world.scenario.changes)
+        is_at_most_once = handler == PLAIN and is_noticed and world.chance.random() < 0.5
+        self._options = {"guarantee": "at-most-once"} if is_at_most_once else {}
         self.until_s = max(change.at_s for change in world.scenario.changes) + AFTER_LAST_CHANGE_S
         world.after(world.jitter(2.0), self._act)
 
@@ -58,7 +62,7 @@ class KeyHolder:
         if refusal := refuse_key(key, world.ledger.machine.skips.reserved()):
             raise Violation(f"held key refused: {refusal.error}")
         world.invariants.checks["key outlived its ledger"] += world.held_keys[key] < world.restores.count
-        world.add(Submit(self._handler, world.now, world.chance.choice((0.001, 0.05, 1.0))), key)
+        world.add(Submit(self._handler, world.now, world.chance.choice((0.001, 0.05, 1.0)), **self._options), key)
 
 
 def holding(seed: int) -> Scenario:
@@ -88,5 +92,8 @@ KEY_MUTANTS = {
     ),
     "a-start-trusts-the-ledger": Mutant(_NO_SKIP_AT_START, "shared key", holding),
     "keys-pass-the-ceiling": Mutant((KeyGate, "await_ceiling_above", lambda *_: None), "shared key", holding),
+    "a-restore-reruns-at-most-once-tasks": Mutant(
+        (LedgerLoss, "may_have_started", lambda *_: False), "at-most-once task started twice", holding
+    ),
     "a-rollback-is-not-noticed": Mutant((LedgerProgress, "lag_behind", lambda *_: ""), "rollback", holding),
 }

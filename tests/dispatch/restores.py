@@ -18,6 +18,7 @@ from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.formats.history_block import EndedRun
 from quorate.cluster.values.formats.ledger_progress import LedgerProgress
+from quorate.cluster.values.formats.owner_record import NO_LOSS
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.log.topics import results_topic
 from quorate.consensus import Outcome, operations
@@ -41,7 +42,7 @@ class Restores:
         self.is_stopped = False
         self.former: dict[int, Outcome] = {}
         self.lost: set[int] = set()
-        self.lost_below = 0
+        self.loss = NO_LOSS
         self.count = 0
         self.gate = KeyGate()
         self.gate.is_confirmed.set()
@@ -88,7 +89,7 @@ class Restores:
 
     def _rebuild(self) -> None:
         with patch.object(ledger_rebuild, "rebuild_bursts"):
-            self.lost_below = _Rebuild(self._world).run(self._world.wall_ms, 0, self._ceiling).below
+            self.loss = _Rebuild(self._world).run(self._world.wall_ms, 0, self._ceiling)
         self._reported = rollback.progress_of(LedgerCalls(self._world))
 
     def _recover(self, recover: Callable[[], None]) -> None:
@@ -114,8 +115,8 @@ class _Rebuild(ledger_rebuild.LedgerRebuild):
     def newest_key(self) -> int:
         return max(self._world.submits)
 
-    def _queued(self) -> tuple[BitMap64, int]:
-        return self._world.kafka.unfinished_keys(), 0
+    def _queued(self, now_ms: int) -> tuple[BitMap64, BitMap64, int]:
+        return self._world.kafka.unfinished_keys(), self._world.kafka.unfinished_keys(), 0
 
     def _runs(self, since_ms: int) -> Iterator[EndedRun]:
         share = self._world.chance.choice((0.0, 0.8, 1.0))
@@ -170,9 +171,9 @@ class Searcher:
 
     def __init__(self, world: World, node: Node) -> None:
         self._world, self._node, self.watched = world, node, node.flow._queues.watched
-        self._losses = [Loss(world.restores.lost_below, "the ledger was restored")]
+        self._losses = [Loss(world.restores.loss.below, "the ledger was restored")]
         self._search = LossSearch(node.keys, self)
-        node.flow.lose_ledger(world.restores.lost_below)
+        node.flow.lose_ledger(world.restores.loss)
         node.flow.follow_losses(self._search)
         world.after(SEARCH_S, self._check, node)
 

@@ -194,6 +194,6 @@ def _print_pending_tasks(tasks: Counter[str]) -> None:
     for handler, count in tasks.most_common():
         echo(f"  {count:>9,}  {handler}")
     echo(
-        "tasks that ran after the last entry will run again; exactly-once tasks are checked first, "
-        "at-most-once tasks are not"
+        "at-least-once tasks that ran after the last entry will run again; exactly-once tasks are checked first, and "
+        "at-most-once tasks that are already due are dead-lettered as abandoned"
     )

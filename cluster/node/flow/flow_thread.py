@@ -151,7 +151,7 @@ class FlowThread:
         self.is_running = tasks.is_task_running
         self.envelope = tasks.envelope  # returns the decoded record of a task in flight
         self.origin = tasks.origin  # returns the queue and partition of a task in flight
-        self.lose_ledger = tasks.life.lose_ledger  # notes that the task IDs below a limit came from a lost ledger
+        self.lose_ledger = tasks.life.lose_ledger
         self.is_drained = False
         self.waiting: Mapping[tuple[str, str], int] = {}
         self._permits = tasks.state.permits

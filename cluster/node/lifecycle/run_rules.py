@@ -51,7 +51,7 @@ class RunRules:
         record, steps, may_have_run = task.record, self._steps, task.may_have_run
         terms, verdict = record.terms, _verdict(task) if task.is_recovered else None
         # If the ledger that issued the task's key was lost, any earlier claims on the task are unknown.
-        is_from_lost_ledger = task.key < self._store.lost_below
+        is_from_lost_ledger = task.key < self._store.loss.below
         match terms.guarantee:
             case _ if record.disposal is not None:
                 steps.dispose(task, record.disposal)
@@ -61,6 +61,8 @@ class RunRules:
                 steps.run(task)
             case Guarantee.AT_MOST_ONCE if may_have_run:
                 self._abandon(task, f"attempt {task.attempt} was not started, because an earlier attempt may have run")
+            case Guarantee.AT_MOST_ONCE if is_from_lost_ledger and self._store.loss.may_have_started(task.key):
+                self._abandon(task, "the task was due when the ledger was lost or restored, so it may have run")
             case _ if verdict is not None and not verdict.is_poison:
                 steps.store_retry(task, 0.0, SUSPECTED, rule=None, suspicion=verdict.suspicion)
             case Guarantee.EXACTLY_ONCE if may_have_run or is_from_lost_ledger or record.retry_of:

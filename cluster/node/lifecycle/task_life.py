@@ -58,6 +58,7 @@ from quorate.cluster.node.lifecycle.node_events import NodeEvents
 from quorate.cluster.node.lifecycle.run_rules import RunRules
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.lifecycle.task_store import Permits, TaskStore
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
 
@@ -131,9 +132,9 @@ class TaskLife:
     def __contains__(self, key: object) -> bool:
         return key in self._store.tasks
 
-    def lose_ledger(self, below: int) -> None:
-        """Record that an earlier ledger was lost, along with any claims on its keys: those smaller than `below`."""
-        self._store.lost_below = below
+    def lose_ledger(self, loss: LedgerLoss) -> None:
+        """Note that an earlier ledger was lost, together with its claims."""
+        self._store.loss = loss
 
     def state(self, key: int) -> State | None:
         """Return the task's state, or None if the task is not in flight here."""

@@ -8,6 +8,7 @@ from typing import Protocol
 from quorate.cluster.node.lifecycle.live_task import LiveTask, State
 from quorate.cluster.node.lifecycle.suspects import Probation
 from quorate.cluster.node.lifecycle.timers import Timers
+from quorate.cluster.values.formats.owner_record import NO_LOSS
 
 
 class Permits(Protocol):
@@ -29,7 +30,7 @@ class TaskStore:
         self.session = 0
         self.is_leased = True  # whether the session's lease is still valid
         self.now = 0.0  # the time of the event that is being handled
-        self.lost_below = 0  # smaller keys were issued by a ledger that was lost, so their claims are unknown
+        self.loss = NO_LOSS  # describes a ledger that was lost, whose claims are unknown
         self.is_stopping = False
         self.cancelling: Container[int] = frozenset()  # the keys that are being cancelled
         self.timers = Timers()

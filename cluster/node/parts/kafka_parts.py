@@ -12,6 +12,7 @@ from quorate.cluster.kafka.writing.producer import PROMPT_LINGER_MS, TaskProduce
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.deletion_audit import DeletionAudit
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.topics import all_topics, keyed_topics, owner_topic
 from quorate.consensus import SyncMode
 
@@ -27,7 +28,9 @@ class KafkaParts:
         durable: The producer for records that all replicas must acknowledge.
     """
 
-    def __init__(self, local: LocalParts, *, on_owned: Callable[[], None], on_caught_up: Callable[[int], None]) -> None:
+    def __init__(
+        self, local: LocalParts, *, on_owned: Callable[[], None], on_caught_up: Callable[[LedgerLoss], None]
+    ) -> None:
         settings, ledger = local.settings, local.ledger
         kafka, prefix = settings.kafka_access, settings.prefix
 

@@ -16,6 +16,7 @@ from quorate.cluster.node.parts.background_parts import BackgroundParts
 from quorate.cluster.node.parts.kafka_parts import KafkaParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.parts.running_parts import RunningParts
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 
 LEAVE_S = 6.0  # timeout for handing over the partitions
 
@@ -100,16 +101,16 @@ class Parts:
             if when is now:
                 service.start()
 
-    def _start_reading(self, lost_below: int) -> None:
-        """Start consuming tasks. If an earlier ledger was lost, the task IDs under `lost_below` came from it."""
+    def _start_reading(self, loss: LedgerLoss) -> None:
+        """Start consuming tasks. `loss` describes the last ledger that was lost."""
         # The key ceiling is raised next. A node that sees the new one before this announcement skips keys needlessly.
         self._background.housekeeping.announce_resumed()
-        self._running.flow.lose_ledger(lost_below)  # only records the boundary
-        self._background.lost_dependencies.lose_ledger(lost_below)
+        self._running.flow.lose_ledger(loss)
+        self._background.lost_dependencies.lose_ledger(loss.below)
         self._kafka.audit.audit_before_reading()
         self._start(Start.CAUGHT_UP)
         self._running.partition_keeper.start()  # it outlives the services, to hand over their partitions
-        self._running.accept_workers(lost_below)
+        self._running.accept_workers(loss)
 
     def why_not_ready(self) -> str:
         """Return why this node is not ready, or "" if it is.

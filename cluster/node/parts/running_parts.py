@@ -21,6 +21,7 @@ from quorate.cluster.node.parts.kafka_parts import KafkaParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.node.workers.agent import Host
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.consensus import ConsensusError, KeyService
 
 
@@ -80,10 +81,10 @@ class RunningParts:
         local.ledger.on_message = local.router.receive
         self.flow.start(self.delayer, self.partition_keeper)
 
-    def accept_workers(self, lost_below: int) -> None:
+    def accept_workers(self, loss: LedgerLoss) -> None:
         local = self._local
         shared = local, local.router, local.reports, local.workers.totals
-        local.workers.open(Host(*shared, self.scanner, self._producer, self.partition_keeper, lost_below))
+        local.workers.open(Host(*shared, self.scanner, self._producer, self.partition_keeper, loss))
 
 
 def _both(first: Callable[[], None], second: Callable[[], None]) -> Callable[[], None]:

@@ -41,10 +41,11 @@ from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.dependencies import highest_key
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.dead_record import DeadRecord, Settlement, decode_dead
+from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, decode_block
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.records import StoredRecord
-from quorate.cluster.values.log.topics import dead_topic, history_topic, keyed_topics, results_topic
+from quorate.cluster.values.log.topics import dead_topic, delay_topics, history_topic, keyed_topics, results_topic
 from quorate.consensus import KeyService, Outcome
 
 KAFKA_TIMEOUT_S = 8.0
@@ -93,7 +94,7 @@ class LedgerRebuild:
 
         # A dependent or a link may name a task of which Kafka has nothing else.
         links = list(links_in(self._records(dead_topic(self._prefix))))
-        queued, newest_dependency = self._queued()
+        queued, due, newest_dependency = self._queued(now_ms)
         newest_key = max(self.newest_key(), newest_dependency, *(link.key for link in links))
         if not ceiling:  # Kafka may have lost the tasks too
             newest_key = max(newest_key, restored_below)
@@ -117,7 +118,9 @@ class LedgerRebuild:
         rebuild_bursts(self._kafka, self._prefix, self._ledger, self._orders.bursts, now_ms)
         counts = " ".join(f"{outcome}={len(keys)}" for outcome, keys in keys_by_outcome.items())
         _log.info("ledger_rebuilt %s queued=%d", counts, len(queued))
-        return LedgerLoss(now_ms, first_new_key, covering_ranges(queued, RANGES_MAX))
+        return LedgerLoss(
+            now_ms, first_new_key, covering_ranges(queued, RANGES_MAX), covering_ranges(due & queued, RANGES_MAX)
+        )
 
     def _read_outcomes(self, queued: BitMap64, unique_since_ms: int) -> dict[Outcome, BitMap64]:
         """Return the keys of finished tasks by outcome, from the results, dead-letter and history topics.
@@ -141,15 +144,18 @@ class LedgerRebuild:
                 ended[Outcome(run.state)].add(run.key)
         return ended
 
-    def _queued(self) -> tuple[BitMap64, int]:
-        """Return the keys of the tasks that are still queued or delayed in Kafka, and their highest dependency."""
-        keys, highest = BitMap64(), 0
+    def _queued(self, now_ms: int) -> tuple[BitMap64, BitMap64, int]:
+        """Return the keys of the unfinished tasks in Kafka, those of them that are due, and their highest dependency."""
+        keys, due, highest = BitMap64(), BitMap64(), 0
+        tiers = set(delay_topics(self._prefix))
         with OpenRecords.of_cluster(self._kafka, self._prefix, KAFKA_TIMEOUT_S, delayed=True) as records:
             for topic, messages in records.batches():
                 keys.update(_decode_keys(message.key() for message in messages))
+                ready = (one for one in messages if topic not in tiers or _is_due(one.value() or b"", now_ms))
+                due.update(_decode_keys(message.key() for message in ready))
                 for _, envelope in dependents_in(topic, messages):
                     highest = max(highest, highest_key(packed_dependencies(envelope)))
-        return keys, highest
+        return keys, due, highest
 
     def _runs(self, since_ms: int) -> Iterator[EndedRun]:
         for block in self._history():
@@ -171,6 +177,13 @@ def links_in(dead_topic_records: Iterable[StoredRecord]) -> Iterator[Link]:
     for record in dead_topic_records:
         if isinstance(settlement := decode_dead(record.value), Settlement):
             yield from filter(None, (recorded_link(key, settlement) for key in _decode_keys([record.key])))
+
+
+def _is_due(delayed: bytes, now_ms: int) -> bool:
+    try:
+        return decode_delayed(delayed).due_ms <= now_ms
+    except RecordError:
+        return False  # it cannot run
 
 
 def _decode_keys(raw_keys: Iterable[bytes | None]) -> Iterator[int]:

@@ -38,7 +38,7 @@ from quorate.cluster.node.recovery.takeover import UNOWNED, ForeignTopics, owner
 from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress
-from quorate.cluster.values.formats.owner_record import LedgerLoss, Owner
+from quorate.cluster.values.formats.owner_record import NO_LOSS, LedgerLoss, Owner
 from quorate.cluster.values.log.topics import PARTITIONS, partitions_of, tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import ConsensusError
@@ -71,7 +71,7 @@ class TopicOwnership:
         on_owned: Called first, once the topics are known to be this cluster's. A restarted node already has the
             identity on disk, so it gets this far without a quorum.
         on_caught_up: Called second, when the local ledger has passed `rollback.resume` and the node may read tasks.
-            Task IDs below its argument were issued by a ledger that was lost.
+            Its argument describes the last ledger that was lost, or is `NO_LOSS`.
         watch: Reports when the owner topic is replaced, and receives the problems with Kafka.
 
     Attributes:
@@ -87,7 +87,7 @@ class TopicOwnership:
         producer: TaskProducer,
         *,
         on_owned: Callable[[], None],
-        on_caught_up: Callable[[int], None],
+        on_caught_up: Callable[[LedgerLoss], None],
         watch: TopicWatch | None = None,
     ) -> None:
         settings, ledger, failed = context.settings, context.ledger, context.failed
@@ -127,8 +127,8 @@ class TopicOwnership:
         if not self._retry_until_true(self._resume, RETRY_S):
             return
         # Both the ledger and the owner record may say which task IDs a lost ledger had issued.
-        binding, loss = self._ledger.binding(LOST), self.gate.loss
-        self._on_caught_up(max(0 if binding is None else binding.key + 1, 0 if loss is None else loss.below))
+        binding, loss = self._ledger.binding(LOST), self.gate.loss or NO_LOSS
+        self._on_caught_up(loss._replace(below=max(0 if binding is None else binding.key + 1, loss.below)))
         with _tolerating_outages():
             self._record.refresh()
         self.is_confirmed.set()

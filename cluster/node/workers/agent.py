@@ -34,6 +34,7 @@ from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.node.workers.loan_router import LoanRouter
 from quorate.cluster.node.workers.worker_flow import WorkerFlow
 from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import Timings
 from quorate.cluster.values.workers import protocol
@@ -59,7 +60,7 @@ class Host(NamedTuple):
     scanner: LogScanner
     producer: TaskProducer
     contact: LeaderContact
-    lost_below: int
+    loss: LedgerLoss
 
 
 class Attachment(NamedTuple):
@@ -136,7 +137,7 @@ class Agent:
         parts = host.scanner, host.producer, self.inbox, self.history
         self.flow = WorkerFlow(context, *parts, proxy=self.executor, router=host.router, adopted=attachment.runs)
         self.flow.adopt_interrupted(hello.interrupted)
-        self.flow.lose_ledger(host.lost_below)
+        self.flow.lose_ledger(host.loss)
         self.flow.heard_s = time.monotonic()
         self.has_seen = self.flow.has_seen
         self._limits = ExecutorLimits()

@@ -12,7 +12,7 @@ Kafka may have deleted the oldest records. A record that follows a deleted one t
 If the ledger is lost, the nodes start a new one. This counts as a new cluster, which takes over the topics.
 
 A record is a msgpack map. Version 0.2 wrote only `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
-Version 0.7 added `voters`, `ceiling` and `progress`.
+Version 0.7 added `voters`, `ceiling` and `progress`, and version 0.8 the `due` of a loss.
 """
 
 from __future__ import annotations
@@ -36,16 +36,25 @@ class LedgerLoss(NamedTuple):
         below: All keys less than this may have been issued by an earlier ledger.
         queued: The bounds of half-open key ranges, in ascending order: `(3, 5, 9, 10)` means the keys 3, 4 and 9. The
             ranges cover every task that was still queued, and possibly more.
+        due: Ranges like `queued`, but without the tasks that were delayed beyond the takeover.
     """
 
     at_ms: int
     below: int
     queued: tuple[int, ...] = ()
+    due: tuple[int, ...] = ()
 
     def had_ended(self, key: int) -> bool:
         """Return whether the key came from an earlier ledger and was not queued at the takeover."""
         # An even number of bounds at or below the key means that it is outside all ranges.
         return key < self.below and bisect_right(self.queued, key) % 2 == 0
+
+    def may_have_started(self, key: int) -> bool:
+        """Return whether the earlier ledger may have granted a claim on this unfinished task."""
+        return bisect_right(self.due, key) % 2 == 1
+
+
+NO_LOSS = LedgerLoss(0, 0)
 
 
 class Owner(NamedTuple):
@@ -135,6 +144,10 @@ def _with_details(owner: Owner, fields: Mapping[str, Any], before: Owner | None)
             unique_since_ms=owner.at_ms if is_takeover and is_version_0_2 else before.unique_since_ms,
         )
     match fields:
-        case {"loss": [int(at_ms), int(below), list(queued), *_]} if all(type(bound) is int for bound in queued):
-            owner = owner._replace(loss=LedgerLoss(at_ms, below, tuple(queued)))
+        case {"loss": [int(at_ms), int(below), list(), *_] as loss} if all(map(_is_bounds, loss[2:4])):
+            owner = owner._replace(loss=LedgerLoss(at_ms, below, *map(tuple, loss[2:4])))
     return owner
+
+
+def _is_bounds(value: object) -> bool:
+    return isinstance(value, list) and all(type(bound) is int for bound in value)

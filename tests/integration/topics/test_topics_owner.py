@@ -22,7 +22,7 @@ from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.local.local_cluster import LocalClusterError
 from quorate.cluster.node.recovery.topics_owner import RUNNING_S
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.errors import Refused, TaskDead
 from quorate.cluster.values.log.topics import all_topics, owner_topic, results_topic, tasks_topic
 from quorate.cluster.values.task import CancelState, TaskState
 from quorate.cluster.values.views import DeadFilter
@@ -199,6 +199,10 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         until_there(effects / str(begun), "pid-")
         client.pause("handler:works")
         waiting = [one.key for one in client.submit_many("works", [(str(effects),)] * 30)]
+        due, not_due = (
+            client.options(guarantee="at-most-once", delay_s=delay_s).submit("works", str(tmp_path))
+            for delay_s in (0, 3600)
+        )
         (edits := tmp_path / "edits").mkdir()
         for folder in (tmp_path / "superseded", edits):
             debounced = client.options(debounce_key="doc").submit("works", str(folder)).key
@@ -232,6 +236,10 @@ def test_a_cluster_that_lost_its_ledger_runs_queued_tasks_without_duplicating_ke
         assert client.result(done[0]) == done[0]
         states = [one.state for one in client.statuses([cancelled, delayed, dead])]
         assert states == [TaskState.CANCELLED, TaskState.DELAYED, TaskState.DEAD]
-        assert [one.key for page in client.dead(DeadFilter()) for one in page.tasks] == [dead]
+        client.run_now([not_due.key])
+        assert client.result(not_due.key, WITHIN_S) == not_due.key
+        with pytest.raises(TaskDead, match="abandoned: the task was due"):
+            client.result(due.key, WITHIN_S)
+        assert {one.key for page in client.dead(DeadFilter()) for one in page.tasks} == {dead, due.key}
         assert client.options(debounce_key="later").submit("works", str(effects)).result(WITHIN_S) == editing
         assert "lost with the ledger" in (client.status(1).error or "")  # no task had this key

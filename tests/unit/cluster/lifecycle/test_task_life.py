@@ -56,6 +56,7 @@ from quorate.cluster.node.lifecycle.suspects import PROBATION_S, Interruption
 from quorate.cluster.node.lifecycle.task_life import Stray, TaskLife
 from quorate.cluster.node.retries.retry_record import Suspicion
 from quorate.cluster.values.formats.lost_result import LOST_RESULT
+from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin, Source
 from quorate.consensus import TAKEN, ClaimAnswer, ClaimKind, ExecuteAnswer, Outcome
@@ -180,15 +181,23 @@ def test_a_task_whose_check_is_returned_unstarted_releases_its_claim() -> None:
 
 def test_after_a_lost_ledger_old_keys_are_checked_first_and_new_ones_are_not() -> None:
     flow = Flow()
-    flow.core.lose_ledger(2)
+    flow.core.lose_ledger(LedgerLoss(0, 2))
     flow.handle(RecordsArrived(records=[record(), record(2, offset=11)]))
     assert flow.handle(claimed(ClaimKind.GO)) == [Check(tasks=[task(1)])]
     assert flow.handle(CheckAnswered(key=1, answer=Answer.DONE), WriteAcked(keys=[1])) == execute()
     assert flow.handle(claimed(ClaimKind.GO, key=2)) == [run(1, key=2)]
     flow = Flow()
-    flow.core.lose_ledger(2)
+    flow.core.lose_ledger(LedgerLoss(0, 2))
     flow.handle(RecordsArrived(records=[record(terms=MOST)]))
     assert flow.handle(claimed(ClaimKind.GO)) == [run(1, is_only=True)]
+
+
+def test_after_a_lost_ledger_an_at_most_once_task_that_was_due_is_abandoned() -> None:
+    flow = Flow()
+    flow.core.lose_ledger(LedgerLoss(0, 2, due=(1, 2)))
+    flow.handle(RecordsArrived(records=[record(terms=MOST)]))
+    [dead] = flow.handle(claimed(ClaimKind.GO))
+    assert "abandoned: the task was due when the ledger was lost" in repr(dead)
 
 
 @pytest.mark.parametrize(("kind", "after"), [(ClaimKind.GO, 0), (ClaimKind.RECOVER, 0), (ClaimKind.GO, 1)])
