@@ -280,9 +280,13 @@ class KeyCalls:
         return await aresult(self.bind_future(value, key, until_ms, timeout_s=timeout_s), timeout_s)
 
     def bind_many(
-        self, bindings: Sequence[tuple[str, int, int]], *, timeout_s: float = TIMEOUT_S
+        self, bindings: Sequence[tuple[str, int, int] | tuple[str, int, int, int]], *, timeout_s: float = TIMEOUT_S
     ) -> list[BindAnswer | ConsensusError]:
-        """Call `bind` for each `(value, key, until_ms)` concurrently, and return each answer or error."""
+        """Call `bind` for each `(value, key, until_ms)` concurrently, and return each answer or error.
+
+        A fourth item, unless it is 0, is a fingerprint: a 64-bit number that is stored with a new binding and returned
+        in `BindAnswer.fingerprint`. After the first one, members that run version 0.7 or earlier are refused.
+        """
         return self._calls.ask_each([operations.bind(*each) for each in bindings], timeout_s)
 
     def confirm_many(

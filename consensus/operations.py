@@ -20,7 +20,7 @@ import msgpack
 
 from quorate.consensus import arguments
 from quorate.consensus.errors import InvalidArgument
-from quorate.consensus.ledger.bindings import VALUE_CHARACTERS_MAX
+from quorate.consensus.ledger.bindings import FINGERPRINT_MAX, VALUE_CHARACTERS_MAX
 from quorate.consensus.ledger.blocks import RESERVE_KEYS_MAX
 from quorate.consensus.ledger.claim import ClaimKind, Decision
 from quorate.consensus.ledger.claims import WHY_CHARACTERS_MAX
@@ -82,10 +82,12 @@ class BindAnswer:
     Attributes:
         key: The key that owns the value. It differs from the caller's key if the value was already bound.
         confirmed: Whether `KeyService.confirm` was called for the binding. If not, store the work again under `key`.
+        fingerprint: The binding's fingerprint, or 0 if either the binding or this call has none.
     """
 
     key: int
     confirmed: bool
+    fingerprint: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -273,14 +275,15 @@ def resolve(keys: Iterable[int], decision: Decision) -> Operation[list[int]]:
     )
 
 
-def bind(value: str, key: int, until_ms: int) -> Operation[BindAnswer]:
+def bind(value: str, key: int, until_ms: int, fingerprint: int = 0) -> Operation[BindAnswer]:
     """Bind `value` to `key` if it is free. The binding lasts until `until_ms` has passed and the key is executed."""
     _check_value(value)
     arguments.bounded("key", key)
     arguments.bounded("until_ms", until_ms)
+    optional = [fingerprint] if arguments.bounded("fingerprint", fingerprint, highest=FINGERPRINT_MAX) else []
     return Operation(
-        command=lambda _: [Opcode.BIND, value, key, until_ms],
-        read=lambda raw: BindAnswer(key=raw[0], confirmed=raw[1]),
+        command=lambda _: [Opcode.BIND, value, key, until_ms, *optional],
+        read=lambda raw: BindAnswer(key=raw[0], confirmed=raw[1], fingerprint=raw[2] if len(raw) > 2 else 0),
         size_bytes=COMMAND_BYTES + 4 * len(value),
     )
 

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class NewTask(_message.Message):
-    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias", "awaits_handler", "is_key_known", "option_keywords")
+    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias", "awaits_handler", "is_key_known", "option_keywords", "body_digest")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -36,6 +36,7 @@ class NewTask(_message.Message):
     AWAITS_HANDLER_FIELD_NUMBER: _ClassVar[int]
     IS_KEY_KNOWN_FIELD_NUMBER: _ClassVar[int]
     OPTION_KEYWORDS_FIELD_NUMBER: _ClassVar[int]
+    BODY_DIGEST_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     arguments: bytes
@@ -64,7 +65,8 @@ class NewTask(_message.Message):
     awaits_handler: bool
     is_key_known: bool
     option_keywords: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ..., after: _Optional[bytes] = ..., run_if: _Optional[str] = ..., alias: _Optional[str] = ..., awaits_handler: _Optional[bool] = ..., is_key_known: _Optional[bool] = ..., option_keywords: _Optional[_Iterable[str]] = ...) -> None: ...
+    body_digest: int
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ..., after: _Optional[bytes] = ..., run_if: _Optional[str] = ..., alias: _Optional[str] = ..., awaits_handler: _Optional[bool] = ..., is_key_known: _Optional[bool] = ..., option_keywords: _Optional[_Iterable[str]] = ..., body_digest: _Optional[int] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("tasks", "are_similar")
@@ -335,7 +337,7 @@ class PeerView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., connected: _Optional[bool] = ..., round_trip_ms: _Optional[float] = ...) -> None: ...
 
 class ViewResponse(_message.Message):
-    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems", "start_errors", "disconnected_handlers", "workers")
+    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems", "start_errors", "disconnected_handlers", "workers", "cluster_id")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -371,6 +373,7 @@ class ViewResponse(_message.Message):
     START_ERRORS_FIELD_NUMBER: _ClassVar[int]
     DISCONNECTED_HANDLERS_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
     peer: str
     api: str
@@ -399,7 +402,8 @@ class ViewResponse(_message.Message):
     start_errors: _containers.RepeatedScalarFieldContainer[str]
     disconnected_handlers: _containers.RepeatedScalarFieldContainer[str]
     workers: _containers.RepeatedCompositeFieldContainer[WorkerView]
-    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ...) -> None: ...
+    cluster_id: str
+    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ..., cluster_id: _Optional[str] = ...) -> None: ...
 
 class ProblemView(_message.Message):
     __slots__ = ("about", "action", "reason", "sentence", "is_wrong")

@@ -62,6 +62,8 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             one.awaits_handler = True
         if task.is_key_known:
             one.is_key_known = True
+        if task.body_digest:
+            one.body_digest = task.body_digest
         if task.trace:
             one.trace = task.trace
         options = _options(task)
@@ -117,6 +119,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         metadata=message.metadata,
         awaits_handler=message.awaits_handler,
         is_key_known=message.is_key_known,
+        body_digest=message.body_digest,
         **values,
     )
 

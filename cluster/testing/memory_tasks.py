@@ -165,8 +165,12 @@ class MemoryTasks:
             return self._bursts.submit(task, value, partial(self._store_revision, task))
         if task.unique:
             until_ms = unique_until_ms(task, due_ms or now_ms)
-            owner_key = self._ledger.bind(UNIQUE_VALUE + task.unique, key, until_ms, now_ms=now_ms)
-            if owner_key != key:
+            fingerprint = self.known.fingerprint(task)
+            bind = operations.bind(UNIQUE_VALUE + task.unique, key, until_ms, fingerprint.number)
+            bound = self._ledger.perform(bind, now_ms=now_ms)
+            if conflict := fingerprint.conflict(bound.fingerprint, bound.key):
+                return Submitted(key=key, error=conflict, code="unique-conflict")
+            if (owner_key := bound.key) != key:
                 if task.is_key_known and not self.has(key):
                     self.link(duplicate_link(key, owner_key, until_ms, now_ms))
                     self._ledger.perform(operations.cancel([key]))

@@ -11,14 +11,22 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass, field, fields
+from hashlib import blake2b
 
 from quorate.cluster.values.definition import option
 
 UNIQUE_VALUE = "unique:"  # prefix of submitted values in the ledger, which then cannot collide with internal ones
+SCOPED_VALUE = "scope:"  # prefix of the values that are derived from `unique_scope`
+DIGEST_END = 1 << 32
 UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
 CELERY_MESSAGE = "celery_message"  # the keyword argument that holds a Celery message; operators do not see it
 COST_MAX = 10**12
 UNIQUE_FOR_MIN_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
+
+
+def digest_of(text: str) -> int:
+    """Return a positive number below `DIGEST_END` that is the same for this text in every process and release."""
+    return int.from_bytes(blake2b(text.encode(errors="surrogatepass"), digest_size=4).digest()) or 1
 
 
 class TaskState(enum.Enum):
@@ -71,6 +79,7 @@ class NewTask:
         awaits_handler: Accept the task even if no node has its handler. It then waits for that handler.
         is_key_known: Other tasks may have `key` in their `after`, so it must lead to the original if this task is a
             duplicate. The option `key` and the outbox set this.
+        body_digest: A 32-bit digest of the HTTP request's body, or 0. A duplicate with another digest is refused.
     """
 
     handler: str
@@ -83,9 +92,10 @@ class NewTask:
     metadata: bytes = b""
     awaits_handler: bool = False
     is_key_known: bool = field(default=False, compare=False)
+    body_digest: int = field(default=0, compare=False)
     priority: str = option("normal", "Priority within the lane: high, normal or low.")
     kind: str = option("", "Category of the handler's work whose cost is measured separately.")
-    unique: str = option("", "Idempotency key: submits with the same value are one task and get the same key.")
+    unique: str = option("", "Idempotency key: submits with the same value are one task; another handler is refused.")
     unique_for_s: float = option(
         UNIQUE_FOR_S, "Deduplication window; it always lasts until the task has finished, so 0 means only until then."
     )
@@ -127,7 +137,7 @@ class Submitted:
         key: The task's key, or 0 if it has none. After an error, submit again with this key to avoid a duplicate.
         error: Why the submit failed, or `None` if Kafka acknowledged the task.
         code: Empty on success. `"unavailable"` and `"resource-exhausted"` can be retried; `"invalid"`,
-            `"unknown-handler"` and `"too-large"` need a correction.
+            `"unknown-handler"`, `"unique-conflict"` and `"too-large"` need a correction.
         retry_after_s: For `"resource-exhausted"`, how long to wait before submitting again.
         was_bound: Whether the submit was a duplicate. If so, `key` is that of the earlier task with this `unique`
             value. A debounced submit is a duplicate if it joined an existing task.

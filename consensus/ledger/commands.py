@@ -52,7 +52,7 @@ class Opcode(enum.IntEnum):
     FAIL = 9  # [session, (key, attempt) pairs] -> 1 or 0 for each key
     DOUBT = 10  # [session, why, ranges] -> ranges of the keys that are now in doubt
     RESOLVE = 11  # [decision, ranges] -> ranges of the keys that were in doubt
-    BIND = 12  # [value, key, until_ms] -> [winning key, confirmed]
+    BIND = 12  # [value, key, until_ms] -> [winning key, confirmed]; since version 0.8, both may end in a fingerprint
     CONFIRM = 13  # [value, key] -> whether this key is bound
     CANCEL = 14  # [ranges] -> [kind, session] for each key, flat
     GROUP = 15  # [before, after] -> after; must be the only command in its entry

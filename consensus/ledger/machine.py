@@ -120,7 +120,7 @@ class LedgerMachine:
     def freeze(self) -> Iterator[tuple[str, bytes]]:
         """Capture the state and return its sections. Any thread may iterate over them while entries are applied."""
         tables = {name: table for name, table in self._tables.items() if not getattr(table, "is_unused", False)}
-        versions = {name: table.version for name, table in tables.items()}
+        versions = {name: getattr(table, "snapshot_version", table.version) for name, table in tables.items()}
         head = bytes(msgpack.packb([FORMAT_VERSION, self.hash, versions]))
         return _sections(head, [(name, table.freeze()) for name, table in tables.items()])
 

@@ -53,7 +53,7 @@ class SingleLedger:
         self._bindings = machine.bindings
         self._claims = machine.claims
         self._first_key = self._blocks.next_key = first_key
-        command_tables: list[Table] = [machine.claims, machine.marks, *tables]
+        command_tables: list[Table] = [machine.claims, machine.marks, machine.bindings, *tables]
         self._by_opcode = {opcode: table for table in command_tables for opcode in table.opcodes}
         # Open the only session, by applying a log entry as a real node would.
         opening = [Opcode.OPEN_SESSION, NODE, machine.sessions.next_nonce(NODE)]
@@ -62,9 +62,9 @@ class SingleLedger:
         assert answers is not None, "a new ledger admits its first session"
         self.session: int = answers[0]
 
-    def perform(self, operation: Performable[Answer]) -> Answer:
-        """Apply an operation on claims or marks under this ledger's session, and return its answer."""
-        return operation.read(self.command(operation.command(self.session), now_ms=0))
+    def perform(self, operation: Performable[Answer], *, now_ms: int = 0) -> Answer:
+        """Apply an operation under this ledger's session at the time `now_ms`, and return its answer."""
+        return operation.read(self.command(operation.command(self.session), now_ms=now_ms))
 
     def claim_of(self, key: int) -> Claim | None:
         """Return the latest claim of a key that has not been executed, or None."""
@@ -179,7 +179,7 @@ class SingleLedger:
         return self._executed.tally([bound for part in keys for bound in (part.start, part.stop)])
 
     def command(self, fields: Sequence[Any], *, now_ms: int) -> Any:
-        """Apply a command to the claims, the marks or one of the custom tables.
+        """Apply a command to the claims, the marks, the bindings or one of the custom tables.
 
         Args:
             fields: `[opcode, ...]`.

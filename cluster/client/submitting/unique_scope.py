@@ -17,7 +17,7 @@ from hashlib import blake2b
 import msgpack
 
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, NewTask
+from quorate.cluster.values.task import SCOPED_VALUE, UNIQUE_FOR_MIN_S, NewTask
 from quorate.executor.internal_api import canonical_arguments, sort_key, split_zones
 
 DIGEST_BYTES = 16  # a collision would drop a task
@@ -54,7 +54,7 @@ class ScopedBatch:
             )
         digest = _digest(scope, task, args, kwargs or {})
         self._occurrences[digest] += 1
-        return replace(task, unique=f"scope:{digest}:{self._occurrences[digest]}")
+        return replace(task, unique=f"{SCOPED_VALUE}{digest}:{self._occurrences[digest]}")
 
 
 def _digest(scope: str, task: NewTask, args: Sequence[object], kwargs: Mapping[str, object]) -> str:

@@ -3,7 +3,7 @@
 Two options of a submit need the ledger:
 
 - With a unique value, such as "invoice-17", repeated submits create only one task. The ledger binds the value to the
-  key of the first task that asks for it.
+  key of the first task that asks for it. A different task with that value is refused (`fingerprints.py`).
 - Tasks with the same `order_key` option run one at a time. The ledger keeps their keys in a list, called an *order*.
 
 No transaction covers both Kafka and the ledger, so `bind_and_store` takes three steps:
@@ -34,9 +34,10 @@ from typing import Any, NamedTuple
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dependencies.links import Link
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
+from quorate.cluster.node.submitting.fingerprints import Fingerprint
 from quorate.cluster.values.formats.envelope import encode_key
-from quorate.cluster.values.refusals import STILL_WRITING
-from quorate.consensus import ConsensusError, KeyService
+from quorate.cluster.values.refusals import PREDECESSOR_FAILED, STILL_WRITING
+from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
 UNAWAITED_CONFIRMATIONS_MAX = 16  # for more, one wait costs less than their futures
@@ -55,6 +56,7 @@ class ToStore(NamedTuple):
         until_ms: When the binding of `value` expires.
         record: The encoded task, to be written to `topic`.
         order: The hash of the task's `order_key`, or 0 for none.
+        fingerprint: Decides whether the task repeats the one that has `value`. Without it, any task does.
     """
 
     value: str
@@ -63,6 +65,7 @@ class ToStore(NamedTuple):
     topic: str
     record: bytes
     order: int = 0
+    fingerprint: Fingerprint | None = None
 
 
 class Stored(NamedTuple):
@@ -74,6 +77,7 @@ class Stored(NamedTuple):
         was_stored_again: Whether that binding was unconfirmed, so the record was stored again.
         error: Why the record was not stored. The caller should retry.
         is_full: Whether the error is that the task's order has reached a limit.
+        is_conflict: Whether the error is that the value belongs to a different task. A retry does not help.
         is_writing: See `Submitted.is_writing`.
     """
 
@@ -82,6 +86,7 @@ class Stored(NamedTuple):
     was_stored_again: bool = False
     error: str | None = None
     is_full: bool = False
+    is_conflict: bool = False
     is_writing: bool = False
 
 
@@ -142,30 +147,42 @@ def _bind(ledger: KeyService, tasks: Sequence[ToStore], deadline: float) -> tupl
     If several of the tasks have the same value, only one is written.
     """
     timeout_s = max(0.0, deadline - time.monotonic())
-    bindings = {index: (task.value, task.key, task.until_ms) for index, task in enumerate(tasks) if task.value}
+    bindings = {
+        index: (task.value, task.key, task.until_ms, task.fingerprint.number if task.fingerprint else 0)
+        for index, task in enumerate(tasks)
+        if task.value
+    }
     answers = dict(zip(bindings, ledger.bind_many(list(bindings.values()), timeout_s=timeout_s), strict=True))
     results: list[Stored] = []
     to_write: dict[int, ToStore] = {}
-    failed_orders: dict[int, Exception] = {}
+    failed_orders: set[int] = set()
     for index, task in enumerate(tasks):
+        answer = answers.get(index)
         # Once a task of an order has failed, the later tasks of that order fail too, so that none overtakes it.
-        answer = failed_orders.get(task.order) or answers.get(index)
-        if isinstance(answer, Exception):
-            results.append(
-                Stored(task.key, error=f"task {task.key} was not stored: {why_ledger_failed(ledger, answer)}")
-            )
+        failure = Stored(task.key, error=PREDECESSOR_FAILED) if task.order in failed_orders else None
+        if failure := failure or _binding_failure(ledger, task, answer):
+            results.append(failure)
             if task.order:
-                failed_orders[task.order] = answer
+                failed_orders.add(task.order)
             continue
-        if answer is None:  # the task has no unique value
-            key, is_confirmed = task.key, False
-        else:
+        if isinstance(answer, BindAnswer):
             key, is_confirmed = answer.key, answer.confirmed
+        else:  # the task has no unique value
+            key, is_confirmed = task.key, False
         is_duplicate = key != task.key
         results.append(Stored(key, was_bound=is_duplicate, was_stored_again=is_duplicate and not is_confirmed))
         if not is_confirmed:
             to_write.setdefault(key, task)
     return results, to_write
+
+
+def _binding_failure(ledger: KeyService, task: ToStore, answer: BindAnswer | Exception | None) -> Stored | None:
+    """Return the result of a task whose value could not be bound, or belongs to a different task."""
+    if isinstance(answer, Exception):
+        return Stored(task.key, error=f"task {task.key} was not stored: {why_ledger_failed(ledger, answer)}")
+    if answer and task.fingerprint and (conflict := task.fingerprint.conflict(answer.fingerprint, answer.key)):
+        return Stored(task.key, error=conflict, is_conflict=True)
+    return None
 
 
 def store_links(ledger: KeyService, links: Sequence[Link], timeout_s: float) -> None:

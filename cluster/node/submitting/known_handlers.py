@@ -13,6 +13,7 @@ from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.permits.needs import refuse_cost
 from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning, rebuilds_models
+from quorate.cluster.node.submitting.fingerprints import Fingerprint
 from quorate.cluster.values.dependencies import RunIf
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import guarantee_options
@@ -68,6 +69,10 @@ class KnownHandlers:
             task if names[task.handler] == task.handler else replace(task, handler=names[task.handler], module="")
             for task in tasks
         ]
+
+    def fingerprint(self, task: NewTask) -> Fingerprint:
+        """Return the fingerprint of a task that has an idempotency key."""
+        return Fingerprint(task, self._rules().renames)
 
     def knows(self, handler: str) -> bool:
         """Return whether tasks for this handler are accepted."""

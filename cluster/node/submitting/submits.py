@@ -143,6 +143,7 @@ class Submits:
         if has_aliases and not (self._aliases and self._aliases.is_supported):
             too_early = Submitted(key=0, error=ALIAS_NEEDS_UPGRADE, code="unavailable")
             routes = [too_early if task.alias else route for task, route in zip(tasks, routes, strict=True)]
+        has_fingerprints = any(task.unique for task in tasks) and not self._older_than(features.UNIQUE_FINGERPRINTS)
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
         answers = [self._refuse_task(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
@@ -177,7 +178,9 @@ class Submits:
             if task.unique or task.order_key:
                 unique = UNIQUE_VALUE + task.unique if task.unique else ""
                 until_ms = unique_until_ms(task, due_ms) if task.unique else 0
-                ledger_tasks[index] = ToStore(unique, key, until_ms, topic, value, order_digest(task.order_key))
+                fingerprint = self._known.fingerprint(task) if task.unique and has_fingerprints else None
+                order = order_digest(task.order_key)
+                ledger_tasks[index] = ToStore(unique, key, until_ms, topic, value, order, fingerprint)
                 continue
             records.append((topic, key, value))
             indexes.append(index)
@@ -310,6 +313,8 @@ class Submits:
                 answers[index] = Submitted(
                     key=request.key, error=result.error, code="resource-exhausted", retry_after_s=FULL_ORDER_RETRY_S
                 )
+            elif result.is_conflict:
+                answers[index] = Submitted(key=request.key, error=result.error, code="unique-conflict")
             elif result.error is not None:  # report the caller's own key, with which it may retry on any node
                 answers[index] = Submitted(
                     key=request.key, error=result.error, code="unavailable", is_writing=result.is_writing

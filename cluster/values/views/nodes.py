@@ -126,6 +126,8 @@ class NodeView:
         start_errors: For each type of worker that it cannot start, the handler source and the error.
         disconnected_handlers: Those of its handlers whose remote workers have all left.
         workers: The workers that are connected to it. Their handlers and tasks are included in the node's own.
+        cluster_id: The cluster's identity, which does not depend on its addresses. Empty until the cluster's first start
+            has chosen it, and if the node runs a version before 0.8.
     """
 
     name: str
@@ -156,6 +158,7 @@ class NodeView:
     start_errors: tuple[str, ...] = ()
     disconnected_handlers: tuple[str, ...] = ()
     workers: tuple[WorkerView, ...] = ()
+    cluster_id: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -24,7 +24,7 @@ Json = dict[str, Any]
 
 JSON_TYPES = {str: "string", int: "integer", float: "number", bool: "boolean", bytes: "string"}
 COMMON_ERRORS = ("invalid", "unauthenticated", "permission-denied", "resource-exhausted", "internal", "unavailable")
-SUBMIT_ERRORS = ("request-timeout", "too-large", "unsupported-media-type", "unknown-handler")
+SUBMIT_ERRORS = ("request-timeout", "too-large", "unsupported-media-type", "unknown-handler", "unique-conflict")
 RESULT_ERRORS = (*(state.value for state in FAILURES), "result-gone")
 
 

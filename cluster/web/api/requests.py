@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -10,7 +11,7 @@ from quorate.cluster.client.submitting.json_tasks import parse_json, task_from_j
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.envelope import valid_trace
-from quorate.cluster.values.task import NewTask
+from quorate.cluster.values.task import TASK_OPTIONS, NewTask, digest_of
 from quorate.cluster.web.lists import key_of
 
 BODY_BYTES_MAX = 2_000_000  # JSON can be about twice as long as the encoded arguments, which have their own limit
@@ -26,7 +27,16 @@ def submitted_task(body: bytes, idempotency_keys: Sequence[str] = (), traceparen
         raise Refused(
             "unique_scope derives the idempotency key, so it cannot be combined with Idempotency-Key: use one"
         )
-    return replace(task, key=key, unique=_unique(task.unique, idempotency_keys), trace=valid_trace(traceparent))
+    unique = _unique(task.unique, idempotency_keys)
+    digest = _body_digest(task, record.get("args")) if unique else 0
+    return replace(task, key=key, unique=unique, body_digest=digest, trace=valid_trace(traceparent))
+
+
+def _body_digest(task: NewTask, arguments: object) -> int:
+    """Return a digest of the arguments and options that ignores their spelling. It is stored, so it must not change."""
+    options = {one.name: value for one in TASK_OPTIONS if (value := getattr(task, one.name)) != one.default}
+    options.pop("unique", None)
+    return digest_of(json.dumps([arguments or [], options], sort_keys=True, default=bytes.hex))
 
 
 def _key(value: object) -> int:

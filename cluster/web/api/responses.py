@@ -37,6 +37,7 @@ ERRORS = {  # by error code; includes the values of `Submitted.code`
     "too-large": ErrorCode(413, "The request or the task is too large"),
     "unsupported-media-type": ErrorCode(415, "The `Content-Type` is not `application/json`"),
     "unknown-handler": ErrorCode(422, "No node has the handler"),
+    "unique-conflict": ErrorCode(422, "The idempotency key belongs to a task with another body"),
     "resource-exhausted": ErrorCode(429, "Backpressure; retry after `Retry-After` seconds"),
     "internal": ErrorCode(500, "The node failed unexpectedly"),
     "unavailable": ErrorCode(503, "No node, quorum or broker responded in time; retry"),

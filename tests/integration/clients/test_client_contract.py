@@ -285,6 +285,17 @@ def test_submits_with_one_unique_value_return_the_first_task(world: World, clien
     until(world, lambda: client.submit("contract_double", 2, unique=other).key != brief.key)
 
 
+def test_a_unique_value_is_refused_for_another_handler(client: Client) -> None:
+    value, other = uuid.uuid4().hex, uuid.uuid4().hex
+    first = client.submit("contract_double", 1, unique=value)
+    with pytest.raises(Refused, match=f"belongs to task {first.key}, whose handler is not 'contract_nothing'"):
+        client.submit("contract_nothing", unique=value)
+    assert first.result(WITHIN_S) == 2
+    tasks = [new_task("contract_double", [2], unique=other), new_task("contract_nothing", [], unique=other)]
+    stored, refused = client.submit_tasks(tasks)
+    assert (client.result(stored.key, WITHIN_S), refused.code) == (4, "unique-conflict")
+
+
 def test_a_unique_value_can_be_freed_once_its_task_has_ended(world: World, client: Client) -> None:
     # Given
     value = uuid.uuid4().hex

@@ -166,6 +166,8 @@ def test_a_repeated_submit_is_one_task(api: Api, node: WebNode) -> None:
     submit = partial(api.call, "POST", "/tasks", {"Idempotency-Key": "order-7"}, json=ADD)
     status, first = submit()
     assert (status, submit()) == (201, (200, {"key": first["key"], "is_new": False}))
+    status, refused = submit(json=ADD | {"args": [2, 4]})
+    assert (status, refused["code"]) == (422, "unique-conflict")
     assert str(node.client.submit("add", 2, 3, unique="order-7").key) == first["key"]
     scoped = node.client.options(unique_scope="report-7").submit("add", 2, 3)
     answer = api.call("POST", "/tasks", json=ADD | {"unique_scope": "report-7"})

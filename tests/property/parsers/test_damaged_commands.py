@@ -39,6 +39,7 @@ COMMANDS: dict[str, list[Any]] = {
     "execute claimed": [Opcode.EXECUTE_CLAIMED, SESSION, "done", [3, 1]],
     "cancel": [Opcode.CANCEL, [6, 1]],
     "bind": [Opcode.BIND, "value", 7, 5000],
+    "bind with fingerprint": [Opcode.BIND, "other value", 7, 5000, 1 << 63],
     "confirm": [Opcode.CONFIRM, "value", 7],
     "unbind": [Opcode.UNBIND, "value"],
     "share": [Opcode.SHARE, SESSION, [["total", 5, 1, 2]]],

@@ -6,6 +6,7 @@ import pytest
 
 from quorate.consensus import operations
 from quorate.consensus.ledger.commands import Opcode
+from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.ledger.packed.packed_map import SHARDS
 from quorate.consensus.ledger.table import Context
 from quorate.consensus.operations import BindAnswer, UnbindAnswer
@@ -69,3 +70,17 @@ def test_what_is_over_is_swept_by_later_binds(ledger: Driver) -> None:
     for number in range(SHARDS):
         machine.bindings.apply([Opcode.BIND, f"new:{number % 7}", 6, 30], context)
     assert len(machine.bindings) == 7
+
+
+def test_a_fingerprint_stays_with_its_binding_and_shuts_out_older_nodes(ledger: Driver) -> None:
+    bind(ledger, "old", 5, 100)
+    assert (ledger.machine.protocol_min, ledger.machine.bindings.snapshot_version) == (0, 1)
+    assert ledger.do(operations.bind("old", 6, 100, 9)) == BindAnswer(key=5, confirmed=False)
+    ledger.do(operations.bind("new", 6, 100, 2**64 - 1))
+    ledger.do(operations.confirm("new", 6))
+    copy = LedgerMachine()
+    copy.load(ledger.machine.freeze())
+    assert copy.protocol_min == ledger.machine.protocol_min == 7
+    assert copy.bindings.get("new") == (6, 100, True)
+    assert ledger.do(operations.bind("new", 7, 100, 9)) == BindAnswer(key=6, confirmed=True, fingerprint=2**64 - 1)
+    assert ledger.do(operations.bind("new", 7, 100)) == BindAnswer(key=6, confirmed=True)
