@@ -148,13 +148,11 @@ class Client(MemberMethods, ControlMethods, TaskMethods, ObsoleteMethods):
 
         Raises:
             Refused: No node has the handler, no deployed version accepts the arguments, the arguments cannot be
-                serialized or are too large, or an option is invalid.
+                serialized or are too large, an option is invalid or is also a parameter of the handler, or the `unique`
+                value belongs to another handler.
             Exhausted: The backlog is over its limit. Submit again after `retry_after_s`.
             Unavailable: The task was not acknowledged in time but may have been stored. To avoid a duplicate, submit
                 again with `options(key=error.key)`.
-
-        Warns:
-            AmbiguousOptionWarning: A keyword was taken as an option, although the handler has such a parameter.
         """
         return self.submit_call(submitted_call(handler, args, keywords))
 

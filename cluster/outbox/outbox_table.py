@@ -54,7 +54,7 @@ _TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
 _OPTION_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIME_OPTIONS}
 # The other names in `options` that are passed on to `NewTask`. `unsure` lists the keyword arguments that look like
 # misspelled task options, so that the node can check them against the handler's parameters.
-_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata", "delay_s"}
+_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata", "delay_s", "option_keywords"}
 _TABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 
 
@@ -168,8 +168,8 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
     options = {
         name: getattr(task, name) for name, default in _OPTION_DEFAULTS.items() if getattr(task, name) != default
     }
-    # The presence of `unsure`, even if it is empty, shows that the options were given among the arguments. A new name
-    # would make older relays leave the row in the table.
+    # The presence of `unsure`, even if it is empty, shows that the options were given among the arguments. They are
+    # listed only where necessary, because relays before version 0.8 leave a row with `option_keywords` in the table.
     if task.unsure or task.option_keywords:
         options["unsure"] = task.unsure
     if task.trace:
@@ -184,6 +184,8 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
         options["at_ms"] = due_ms
     if expires_ms:
         options["expires_ms"] = expires_ms
+    if not _keywords_in(options).issuperset(task.option_keywords):
+        options["option_keywords"] = task.option_keywords
     # An ID starts with the time in microseconds, as 14 hex digits, so that IDs sort in submit order.
     after_us = int(after[:14] or "0", 16)
     time_us = max(int(now_ms * 1000), after_us + 1)
@@ -209,6 +211,8 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
         return RowUpdate(
             int(now_ms) + NEWER_FORMAT_RETRY_MS, row.refusals, "written by a newer version: upgrade the relay"
         )
+    if "unsure" in options:
+        options.setdefault("option_keywords", tuple(sorted(_keywords_in(options | {"expires_ms": expires_ms}))))
     if expires_ms:
         # Convert the expiry time back to a duration, which starts when the task is due.
         due_ms = max(now_ms, options.get("at_ms", 0))
@@ -216,10 +220,12 @@ def task_of(row: OutboxRow, now_ms: float) -> NewTask | RowUpdate:
         # An expired task is submitted too, so that the cluster records it as expired. It gets a tiny duration, because
         # 0 means no expiry.
         options["expires_s"] = max(left_ms, 0.001) / 1000
-    if "unsure" in options:
-        # `at` and `delay_s` are left out, because a row stores either of them as `at_ms`.
-        options["option_keywords"] = tuple(sorted(SUBMIT_KEYWORDS & options.keys()))
     return NewTask(handler=row.handler, arguments=row.arguments, key=row.task_key or 0, is_key_known=True, **options)
+
+
+def _keywords_in(options: dict[str, Any]) -> frozenset[str]:
+    """Return the keywords of `submit` that a row's options show. `at_ms` may stand for either `at` or `delay_s`."""
+    return SUBMIT_KEYWORDS.intersection([*options, "expires_s" if options.get("expires_ms") else ""])
 
 
 def order_key_of(options: str) -> str:
@@ -252,8 +258,8 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         parsed = json.loads(options)
         if not isinstance(parsed, dict):
             return None
-        if "unsure" in parsed:
-            parsed["unsure"] = tuple(parsed["unsure"])
+        for name in parsed.keys() & {"unsure", "option_keywords"}:
+            parsed[name] = tuple(parsed[name])
         parsed["trace"] = valid_trace(parsed.get("trace"))
         parsed["metadata"] = b64decode(parsed.get("metadata", ""), validate=True)
         parsed["after"] = b64decode(parsed.get("after", ""), validate=True)

@@ -105,5 +105,6 @@ class WaitTimeout(QuorateError, TimeoutError):
 class AmbiguousOptionWarning(RuntimeWarning):
     """A submit by handler name has a keyword, such as `kind`, that is both a task option and a handler's parameter.
 
-    The keyword sets the option, and the handler does not receive it. Use `Client.options` to say which one you mean.
+    Only a node that runs version 0.7 or earlier accepts such a call, and causes this warning. The keyword then sets the
+    option, and the handler does not receive it. Use `Client.options` to say which one you mean.
     """

@@ -57,8 +57,8 @@ def option_hint(name: str) -> str:
     return f"did you mean {close[0]!r}?" if close else ""
 
 
-def ambiguous_option_warning(handler: str, versions: Collection[str | None], option_keywords: Iterable[str]) -> str:
-    """Return a warning if keywords that `submit` took as options are also parameters of the handler, or "".
+def ambiguous_option_refusal(handler: str, versions: Collection[str | None], option_keywords: Iterable[str]) -> str:
+    """Return a refusal if keywords that `submit` took as options are also parameters of the handler, or "".
 
     `versions` has the parameter list of each version of the handler as text, or None where it is unknown.
     """
@@ -71,6 +71,6 @@ def ambiguous_option_warning(handler: str, versions: Collection[str | None], opt
         return ""
     keywords = ", ".join(f"{name}=..." for name in names)
     return (
-        f"submit({handler!r}, {keywords}) sets a task option, not the handler's parameter of the same name: to pass an "
+        f"submit({handler!r}, {keywords}) is ambiguous, because a task option and a parameter share a name: to pass an "
         f"argument, use .options().submit(..., {keywords}); to set the option, use .options({keywords}).submit(...)"
     )

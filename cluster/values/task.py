@@ -71,7 +71,7 @@ class NewTask:
         key: A reserved key, or 0 to get a new one.
         unsure: Keyword arguments whose names resemble task options, and so may be mistakes. The task is refused unless
             the handler has parameters with these names.
-        option_keywords: Options that were given among the handler's keyword arguments. The answer has a warning if the
+        option_keywords: Options that were given among the handler's keyword arguments. The task is refused if the
             handler has parameters with these names.
         trace: The W3C `traceparent` of the submitting span, or empty.
         module: The module that defines the submitted function, or empty if the handler was given by name.

@@ -11,23 +11,21 @@ The builders differ in the form of their input:
 from __future__ import annotations
 
 import inspect
-import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from difflib import get_close_matches
 from itertools import islice, tee
 from typing import Any, TypedDict, TypeVar, Unpack, get_overloads
 
-from quorate.cluster.client.submitting.submit_errors import CALLER_DEPTH
 from quorate.cluster.client.submitting.unique_scope import ScopedBatch
 from quorate.cluster.values.dependencies import encode_after, reusable_after
-from quorate.cluster.values.errors import AmbiguousOptionWarning, Refused
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.option_names import (
     NOT_SUBMIT_KEYWORDS,
     OPTIONS,
     SUBMIT_KEYWORDS,
-    ambiguous_option_warning,
+    ambiguous_option_refusal,
     option_hint,
 )
 from quorate.cluster.values.refusals import why_invalid_cost
@@ -153,8 +151,10 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
         options = {name: keywords.pop(name) for name in SUBMIT_KEYWORDS & keywords.keys()}
         # `option_hint` recognizes a keyword that resembles an option, such as Celery's `countdown`.
         option_lookalikes = tuple(name for name in keywords if option_hint(name))
-        unchecked = _warn_if_ambiguous(handler, tuple(options)) if options else ()
-        return call_task(handler, args, keywords, unsure=option_lookalikes, option_keywords=unchecked, **options)
+        local = named_function(handler) if options else None  # for any other handler, a node makes this check
+        if local is not None and (reason := ambiguous_option_refusal(handler, [local.parameters], options)):
+            raise Refused(reason)
+        return call_task(handler, args, keywords, unsure=option_lookalikes, option_keywords=tuple(options), **options)
     _, name, parameters, *_ = _declared(handler)
     # Catch a mistake such as `submit(mail, delay_s=5)`, where `mail` has no parameter `delay_s`. For compatibility with
     # version 0.1, the options that were added later (`NOT_SUBMIT_KEYWORDS`) are always passed on as arguments.
@@ -164,16 +164,6 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
                 f"{name} has no parameter {one!r}; to set the task option, use client.options({one}=...).submit(...)"
             )
     return call_task(handler, args, keywords)
-
-
-def _warn_if_ambiguous(handler: str, option_keywords: tuple[str, ...]) -> tuple[str, ...]:
-    """Warn if this process declares the handler with such parameters. Otherwise return them for a node to check."""
-    declared = named_function(handler)
-    warning = "" if declared is None else ambiguous_option_warning(handler, [declared.parameters], option_keywords)
-    if not warning:
-        return option_keywords
-    warnings.warn(warning, AmbiguousOptionWarning, stacklevel=CALLER_DEPTH)
-    return ()
 
 
 def call_task(

@@ -18,14 +18,14 @@ from quorate.cluster.values.dependencies import RunIf
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.topics import PRIORITIES
-from quorate.cluster.values.option_names import ambiguous_option_warning
+from quorate.cluster.values.option_names import ambiguous_option_refusal
 from quorate.cluster.values.refusals import refuse_after, refuse_key, refuse_names, refuse_options
 from quorate.cluster.values.similar_tasks import SimilarTasks
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Guarantee, Handler
 from quorate.executor.internal_api import NAME_CHARS_MAX, CallShape, model_refusal
 
-_warning_fields = attrgetter("handler", "module", "option_keywords")
+_warning_fields = attrgetter("handler", "module")
 
 
 class KnownHandlers:
@@ -121,6 +121,10 @@ class KnownHandlers:
         """Refuse a task for its own arguments, options or key. `refuse_key` describes the last two parameters."""
         if (reason := model_refusal(task.arguments)) and rebuilds_models(self.versions(task.handler)):
             return Submitted(key=task.key, error=reason, code="invalid")
+        if task.option_keywords and (
+            reason := ambiguous_option_refusal(task.handler, self.versions(task.handler), task.option_keywords)
+        ):
+            return Submitted(key=task.key, error=reason, code="invalid")
         refused = refuse_options(task, now_ms)
         if task.cost != 1 and not refused:
             limits = self._directory().limits_with(task.handler, self._handlers.get(task.handler))
@@ -146,10 +150,8 @@ class KnownHandlers:
             for task, answer in zip(tasks, answers, strict=True)
         ]
 
-    def _warning(self, handler: str, module: str, option_keywords: Sequence[str]) -> str:
-        """Return a task's warning, or "". A submit by name can have option keywords, and one by function a module."""
-        if option_keywords:
-            return ambiguous_option_warning(handler, self.versions(handler), option_keywords)
+    def _warning(self, handler: str, module: str) -> str:
+        """Return a task's warning, or "". Only a task that was submitted by its function has a module."""
         return module and module_mismatch_warning(handler, module, self._modules(handler))
 
     def _modules(self, handler: str) -> set[str]:
