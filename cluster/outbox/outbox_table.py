@@ -31,7 +31,7 @@ from quorate.cluster.values.formats.envelope import valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.option_names import SUBMIT_KEYWORDS
 from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_invalid_cost, why_not_debounced, why_not_ordered
-from quorate.cluster.values.task import TASK_OPTIONS, NewTask, Submitted
+from quorate.cluster.values.task import SCOPED_VALUE, TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 
 TABLE = "quorate_outbox"
@@ -164,6 +164,11 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
         raise Refused(f"priority {task.priority!r}: use one of {', '.join(PRIORITIES)}")
     if reason := why_not_ordered(task) or why_not_debounced(task) or why_not_after(task):
         raise Refused(reason)
+    if task.after and task.unique.startswith(SCOPED_VALUE):
+        raise Refused(
+            "in the outbox, unique_scope cannot be combined with after: the scope includes those keys, which are new "
+            "in each repetition, so the task would run again; use the option unique instead"
+        )
     due_ms, expires_ms = times_of(task, now_ms)
     options = {
         name: getattr(task, name) for name, default in _OPTION_DEFAULTS.items() if getattr(task, name) != default

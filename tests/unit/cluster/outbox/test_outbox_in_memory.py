@@ -6,7 +6,9 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from quorate import handler, testing
+import pytest
+
+from quorate import Refused, handler, testing
 from quorate.outbox import Outbox
 
 shipped: list[int] = []
@@ -43,3 +45,13 @@ def test_what_is_committed_runs_once_and_what_is_rolled_back_does_not(tmp_path: 
         relay.run_once()
         [refused] = outbox.refused(connection)
         assert "did you mean 'delay_s'?" in str(refused.error)
+
+
+def test_a_dependent_cannot_be_deduplicated_by_a_scope() -> None:
+    outbox = Outbox(testing.MemoryClient())
+    with closing(sqlite3.connect(":memory:")) as connection:
+        outbox.create_table(connection)
+        connection.execute("BEGIN")
+        keys = outbox.submit_many(connection, ship, [(1,)], unique_scope="report")
+        with pytest.raises(Refused, match="use the option unique instead"):
+            outbox.options(after=keys, unique_scope="report").submit(connection, ship, 2)
