@@ -26,9 +26,10 @@ from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from quorate.cluster.client.submitting.json_tasks import parse_json
 from quorate.cluster.node.node import Node
 from quorate.cluster.values.configuration.api_roles import Role
-from quorate.cluster.values.errors import QuorateError
+from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.cluster.web.actions import ACTIONS, Messages, parameters_for_log
@@ -184,9 +185,9 @@ async def _index(_request: Request) -> Response:
 async def _body(request: Request) -> dict[str, Any]:
     data = await json_bytes(request, BODY_BYTES_MAX, "select fewer tasks")
     try:
-        found = json.loads(data)
-    except (ValueError, RecursionError):
-        found = None
+        found = parse_json(data, "the request body")
+    except Refused as error:
+        raise HTTPException(400, str(error)) from None
     if not isinstance(found, dict):
         raise HTTPException(400, "the request body must be a JSON object")
     return found

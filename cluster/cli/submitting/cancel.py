@@ -47,7 +47,7 @@ def cancel(
     """
     if (file is None) == (not keys):
         raise SettingsError("nothing to cancel: give either task keys or --file tasks.jsonl")
-    wanted = submitted_keys(file) if file is not None else keys or []
+    wanted = submitted_keys(file, client) if file is not None else keys or []
     answers = client.cancel(wanted, kill=kill, dependents=dependents, timeout_s=timeout_s)
     if json_output:
         print_json([{**asdict(cancellation), "state": cancellation.state.value} for cancellation in answers])

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from quorate.cluster.client.submitting.json_tasks import TOO_DEEP
+from quorate.cluster.client.submitting.json_tasks import TOO_DEEP, StrictDecoder
 from quorate.cluster.values.errors import Refused
 
 FORMAT = 'use JSON Lines, one object per line, such as {"handler": "send_mail", "args": ["ann@example.com"]}'
@@ -34,7 +34,7 @@ def read_records(text: str, file: str) -> tuple[str, list[tuple[int, Any]]]:
 
 def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
     """Yield each JSON value in the text with the number of the line on which it starts. Raises `Refused`."""
-    decoder, line = json.JSONDecoder(), 1
+    decoder, line = StrictDecoder(), 1
     start = end = 0  # the position of the previous value in the text
     while True:
         gap = _GAP.match(text, end)
@@ -44,6 +44,8 @@ def _values(text: str, file: str) -> Iterator[tuple[int, Any]]:
         line, start = line + text.count("\n", start, gap.end()), gap.end()
         try:
             value, end = decoder.raw_decode(text, start)
+        except Refused as error:
+            raise Refused(f"{file}, in the value that starts on line {line}: {error}") from None
         except RecursionError:
             raise Refused(f"{file} line {line} is {TOO_DEEP}") from None
         except json.JSONDecodeError as error:

@@ -4,7 +4,8 @@ A client can reserve keys in advance, and the cluster treats two submits with th
 therefore safe as long as each line of the file keeps its key.
 
 The keys are stored in a journal next to the file: `tasks.jsonl.quorate` for `tasks.jsonl`. The journal starts with the
-file's digest. The tasks are then sent in batches, each identified by the index of its first task:
+file's digest, and a "cluster" record with the identity of the only cluster in which its keys mean anything.
+The tasks are then sent in batches, each identified by the index of its first task:
 
 1. Keys are reserved for the batch, and synced to the journal in a "drawn" record.
 2. The batch is submitted.
@@ -66,8 +67,8 @@ class Totals:
     refused_lines: list[tuple[int, str]] = field(default_factory=list)
 
 
-def submitted_keys(path: Path) -> list[int]:
-    """Return all keys that were reserved for this file, in order. Raises `SettingsError`.
+def submitted_keys(path: Path, client: Client) -> list[int]:
+    """Return all keys that the client's cluster has reserved for this file, in order. Raises `SettingsError`, `Refused`.
 
     The keys of refused lines, and of lines whose unique value was taken, belong to no task. The keys of debounced lines
     are replaced by that of their shared task.
@@ -79,13 +80,47 @@ def submitted_keys(path: Path) -> list[int]:
         drawn = [record for record in records if "drawn" in record]
         covering = {reserved: key for record in records for reserved, key in record.get("debounced", ())}
         keys = (key for record in sorted(drawn, key=lambda one: one["drawn"]) for key in record["keys"])
-        return list(dict.fromkeys(covering.get(key, key) for key in keys))
+        submitted = list(dict.fromkeys(covering.get(key, key) for key in keys))
+        recorded = next((record["cluster"] for record in reversed(records) if "cluster" in record), "")
     except FileNotFoundError:
         raise SettingsError(
             f"{journal_path} does not exist, so there is no record of tasks submitted from {path}"
         ) from None
     except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
         raise SettingsError(f"{journal_path} cannot be read: {error}") from None
+    if submitted:
+        _require_cluster(
+            journal_path, recorded, _cluster_id(client), "use the addresses of the cluster that has its tasks"
+        )
+    return submitted
+
+
+def _cluster_id(client: Client) -> str:
+    """Return the cluster's identity, or "" if its nodes are too old to report it."""
+
+    def reported() -> str:
+        return max((node.cluster_id for node in client.nodes()), default="")
+
+    if cluster_id := reported():
+        return cluster_id
+    client.reserve(1)  # waits until a node responds, and until a new cluster has chosen its identity
+    return reported()
+
+
+def _require_cluster(journal_path: Path, recorded: str, cluster_id: str, otherwise: str) -> None:
+    """Raise `Refused` unless the journal is known to be that of this cluster. `otherwise` is the advice if it is not."""
+    if not cluster_id:
+        raise Refused(
+            f"{journal_path} may belong to another cluster, and nodes before version 0.8 do not report their cluster: "
+            "upgrade the nodes, or run this command with their version"
+        )
+    if not recorded:
+        raise Refused(
+            f"{journal_path} does not name its cluster: if its tasks went to this cluster, append the line "
+            f"{json.dumps({'cluster': cluster_id})} to it; if not, {otherwise}"
+        )
+    if recorded != cluster_id:
+        raise Refused(f"{journal_path} belongs to cluster {recorded}, but this is cluster {cluster_id}: {otherwise}")
 
 
 def _journal_path(path: Path) -> Path:
@@ -155,6 +190,7 @@ class TaskFile:
         self._reserved_keys: dict[int, list[int]] = {}  # by the index of the batch's first task
         self._acknowledged_batches: set[int] = set()  # the index of each one's first task
         self._refused_earlier: list[tuple[int, str]] = []  # (line number, error) from the journal
+        self._cluster_id = ""  # from the journal
         if self._is_resumed:
             self._load()
 
@@ -186,6 +222,8 @@ class TaskFile:
 
     def submit_rest(self, client: Client) -> Iterator[int]:
         """Submit the remaining batches and yield their sizes. Can be resumed after `Unavailable` or `Exhausted`."""
+        if self.journal_path is not None:
+            self._bind_journal(self.journal_path, _cluster_id(client))
         self.totals.submitted_earlier = self.acknowledged_count - len(self._refused_earlier)
         self._note_refused(self._refused_earlier)
         refused_numbers = {number for number, _ in self._refused_earlier}
@@ -220,6 +258,14 @@ class TaskFile:
             self._close_journal()
             self.journal_path.unlink()  # it lists no task, and would only prevent a submit of the corrected file
             self.journal_path = None
+
+    def _bind_journal(self, journal_path: Path, cluster_id: str) -> None:
+        """Record the cluster in a journal without keys. Raises `Refused` if it has keys of another cluster."""
+        if self._reserved_keys:
+            advice = "to submit the whole file to this cluster, submit a copy of the file, or delete the journal"
+            _require_cluster(journal_path, self._cluster_id, cluster_id, advice)
+        else:
+            self._write({"cluster": cluster_id})
 
     def _add_to_totals(self, answered: Sequence[tuple[int, Submitted]]) -> dict[str, Sequence[tuple[int, object]]]:
         """Add a batch to the totals, and return its duplicate and refused lines. Raises on a temporary refusal."""
@@ -261,6 +307,8 @@ class TaskFile:
             for record in records[1:]:
                 if "drawn" in record:
                     self._reserved_keys[record["drawn"]] = record["keys"]
+                elif "cluster" in record:
+                    self._cluster_id = record["cluster"]
                 else:
                     self._acknowledged_batches.add(record["acknowledged"])
                     self._refused_earlier += [(number, error) for number, error in record.get("refused", ())]

@@ -7,6 +7,8 @@ A task is an object with `handler`, `args` and the options in `TASK_OPTIONS`, su
 from __future__ import annotations
 
 import json
+import math
+from collections import Counter
 from functools import partial
 from typing import Any
 
@@ -26,10 +28,32 @@ FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost", "after")
 TOO_DEEP = f"nested deeper than {DEPTH_MAX} levels; flatten it"
 
 
+class StrictDecoder(json.JSONDecoder):
+    """Raises `Refused` for JSON that Python would read with a loss."""
+
+    def __init__(self) -> None:
+        super().__init__(object_pairs_hook=_object, parse_float=_float)
+
+
+def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    if len(found := dict(pairs)) < len(pairs):
+        [(name, _)] = Counter(name for name, _ in pairs).most_common(1)
+        raise Refused(f"the field {name!r:.100} is given more than once: keep only one")
+    return found
+
+
+def _float(text: str) -> float:
+    if math.isinf(number := float(text)):
+        raise Refused(f"the number {text:.40} is too large for a float: send it as a string")
+    return number
+
+
 def parse_json(text: str | bytes, name: str) -> Any:
     """Return the value of a JSON text. Raises `Refused`, which calls the text by `name`."""
     try:
-        return json.loads(text)
+        return json.loads(text, cls=StrictDecoder)
+    except Refused as error:
+        raise Refused(f"{name}: {error}") from None
     except RecursionError:
         raise Refused(f"{name} is {TOO_DEEP}") from None
     except ValueError as error:

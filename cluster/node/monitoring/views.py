@@ -23,6 +23,7 @@ from quorate.cluster.node.monitoring.machine import inspect_machine
 from quorate.cluster.node.monitoring.worker_views import WorkerViews
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.permits.named_view import named_limits
+from quorate.cluster.node.recovery.topics_owner import IDENTITY
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.formats.owner_record import LedgerLoss
@@ -114,6 +115,7 @@ class NodeViews:
         sources = self._context.executor.sources()
         disconnected = [name for each in sources if each.is_disconnected for name in each.handlers]
         on_workers = self._sites.handlers_of_workers() if disconnected else ()
+        identity = self._context.ledger.binding(IDENTITY)
         peers = []
         for peer in ledger_stats.peers:
             status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
@@ -156,6 +158,7 @@ class NodeViews:
             start_errors=tuple(f"{each.source.name}: {error}" for each in sources for error in each.start_errors),
             disconnected_handlers=tuple(name for name in disconnected if name not in on_workers),
             workers=tuple(self.workers.hosted()),
+            cluster_id="" if identity is None else f"{identity.until_ms:x}",
         )
 
     def _recent_loss_ms(self) -> int:

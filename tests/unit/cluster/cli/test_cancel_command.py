@@ -5,17 +5,20 @@ from __future__ import annotations
 import asyncio
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
+from quorate import testing
 from quorate.cluster.cli.main import app
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.task import Cancellation, CancelState
+from quorate.cluster.values.views import NodeView
 
 
 class MemoryNode:
@@ -28,6 +31,9 @@ class MemoryNode:
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         self.asked.append((list(keys), is_forced))
         return [self._answer(key) for key in keys]
+
+    def view(self) -> NodeView:
+        return replace(testing.MemoryClient().nodes()[0], cluster_id="c1")
 
     def _answer(self, key: int) -> Cancellation:
         said = self.answers.get(key)
@@ -118,7 +124,12 @@ def test_a_cancellation_is_one_sentence(
 
 
 def test_all_tasks_of_a_file_are_cancelled_and_counted(node: MemoryNode, address: str, tmp_path: Path) -> None:
-    records = [{"format": 1}, {"drawn": 500, "keys": [*range(600, 700)]}, {"drawn": 0, "keys": [*range(1, 501)]}]
+    records = [
+        {"format": 1},
+        {"cluster": "c1"},
+        {"drawn": 500, "keys": [*range(600, 700)]},
+        {"drawn": 0, "keys": [*range(1, 501)]},
+    ]
     file = tmp_path / "tasks.jsonl"
     file.with_name("tasks.jsonl.quorate").write_text("".join(json.dumps(one) + "\n" for one in records) + "{torn")
     node.answers = {3: [Cancellation(key=3, state=CancelState.TOO_LATE, why="it is done")]}

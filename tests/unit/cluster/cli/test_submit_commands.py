@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from zoneinfo import ZoneInfo
@@ -13,6 +14,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from typer.testing import CliRunner
 
+from quorate import testing
 from quorate.cluster.cli.main import app
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.client import Client
@@ -20,6 +22,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted, TaskState, TaskStatus
+from quorate.cluster.values.views import NodeView
 from quorate.executor import Guarantee, decode_arguments
 from quorate.executor.internal_api import unpack_keys
 
@@ -35,6 +38,9 @@ class MemoryNode:
 
     def submit(self, tasks: Sequence[NewTask], *, timeout_s: float) -> list[Submitted]:
         return [self._store(task) for task in tasks]
+
+    def view(self) -> NodeView:
+        return replace(testing.MemoryClient().nodes()[0], cluster_id="c1")
 
     def _store(self, task: NewTask) -> Submitted:
         if task.handler == "picky" and task.guarantee:
@@ -333,6 +339,10 @@ def test_a_submit_that_an_earlier_version_started_resumes_despite_an_invalid_opt
     (path := tmp_path / "tasks").write_text('{"handler": "pay"}\n{"handler": "pay", "priority": "High"}\n')
     head = {"format": 1, "digest": hashlib.sha256(path.read_bytes()).hexdigest(), "tasks": 2}
     (tmp_path / "tasks.quorate").write_text(json.dumps(head) + '\n{"drawn": 0, "keys": [7, 8]}\n')
+    code, _, why = quorate(address, "submit", "--file", str(path))
+    assert (code, node.stored, 'append the line {"cluster": "c1"}' in why) == (2, [], True)
+    with (tmp_path / "tasks.quorate").open("a") as journal:
+        journal.write('{"cluster": "c1"}\n')
     quorate(address, "submit", "--file", str(path))
     assert node.stored[0].key == 7
 

@@ -150,6 +150,6 @@ def test_the_command_and_a_task_file_debounce(client: testing.MemoryClient, tmp_
     lines = [{"args": [edit], "debounce_key": 7, "delay_s": 3600} for edit in (3, 4)]
     (path := tmp_path / "tasks").write_text(json.dumps(lines))
     assert submit("--file", str(path)).startswith("2 submitted")
-    assert submitted_keys(path) == [key]
+    assert submitted_keys(path, client) == [key]
     client.advance(301)
     assert runs == [4]
