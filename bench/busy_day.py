@@ -59,7 +59,7 @@ class BusyDay:
             deque(self._client.dead(DeadFilter(), newest=50), 0)
         self._repaired.touch()
         with self._timed("retry_s"):
-            deque(self._client.settle_dead("retry", DeadFilter()), 0)
+            self._client.settle_dead("retry", DeadFilter())
 
     def delayed(self, count: int) -> None:
         handles = [group[0] for group in self._submit("nothing", count, delay_s=WEEK_S)]

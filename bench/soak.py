@@ -75,7 +75,7 @@ def samples(running: RunningCluster, directory: Path, count: int, sample_s: int 
         means = {name: statistics.mean(each[name] for each in usage) for name in usage[0]}
         yield means | {"round_trip_p50_ms": statistics.median(round_trips_ms)}
         repaired.touch()
-        deque(client.settle_dead("retry", DeadFilter()), 0)
+        client.settle_dead("retry", DeadFilter())
         if len(earlier) > 2:
             deque(client.group(earlier.popleft()).results(timeout_s=SAMPLE_S), 0)
 

@@ -13,6 +13,7 @@ from functools import cached_property, partial
 from typing import Any, Concatenate, Unpack, overload
 
 from quorate.cluster.client.administration.blocking_calls import Page, Value
+from quorate.cluster.client.administration.settling import Settling
 from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, job_filters
 from quorate.cluster.client.caller import caller, utc_offset_s
@@ -331,10 +332,12 @@ class AsyncClient(AsyncObsoleteMethods, ClientState):
             )
         )
 
-    def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> AsyncIterator[SettledPage]:
-        """Retry or discard dead tasks, with `async for`. See `Client.settle_dead`."""
+    def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> Settling:
+        """Retry or discard dead tasks, with `await` or `async for`. See `Client.settle_dead`."""
         author = who or caller()
-        return self._pages(lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s))
+        return Settling(
+            self._pages(lambda at: self._conversation.settle_dead(verb, chosen, at, author, self._timeout_s))
+        )
 
     async def retry_dead(self, key: int, arguments: Arguments, *, who: str | None = None) -> int:
         """Retry a dead task with corrected arguments. See `Client.retry_dead`."""
@@ -344,8 +347,11 @@ class AsyncClient(AsyncObsoleteMethods, ClientState):
         """Find the dead tasks that these dead tasks need. See `Client.dead_dependencies`."""
         return await self._run(self._conversation.dead_dependencies(keys, self._timeout_s))
 
-    async def retry_job(self, keys: Sequence[int], *, who: str | None = None) -> AsyncIterator[SettledPage]:
-        """Retry dead tasks with their dead dependencies, with `async for`. See `Client.retry_job`."""
+    def retry_job(self, keys: Sequence[int], *, who: str | None = None) -> Settling:
+        """Retry dead tasks with their dead dependencies, with `await` or `async for`. See `Client.retry_job`."""
+        return Settling(self._job_pages(keys, who))
+
+    async def _job_pages(self, keys: Sequence[int], who: str | None) -> AsyncIterator[SettledPage]:
         for chosen in job_filters(await self.dead_dependencies(keys), keys):
             async for page in self.settle_dead("retry", chosen, who=who):
                 yield page

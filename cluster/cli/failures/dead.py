@@ -10,8 +10,9 @@ its PARTITION:OFFSET instead, which the API calls its `place`. Every command acc
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import asdict
+from functools import partial
 from inspect import signature
 from typing import Annotated
 
@@ -183,13 +184,13 @@ def retry_dead(
     if with_dependencies:
         if args is not None or not selection.keys or selection != DeadFilter(keys=selection.keys):
             raise Refused("--with-dependencies needs task keys, and cannot be combined with a filter or --args")
-        _settle(client.retry_job(selection.keys, who=who), "retry", selection, json_output)
+        _settle(partial(client.retry_job, selection.keys, who=who), "retry", selection, json_output)
         return
     if args is not None:
         _retry_corrected(client, selection, args, who, json_output)
         return
     _confirm("Retry", selection, select_all, is_confirmed=yes or json_output)
-    _settle(client.settle_dead("retry", selection, who=who), "retry", selection, json_output)
+    _settle(partial(client.settle_dead, "retry", selection, who=who), "retry", selection, json_output)
 
 
 @dead.command("discard")
@@ -210,7 +211,7 @@ def discard_dead(
     In Python, use `Client.settle_dead`.
     """
     _confirm("Discard", selection, select_all, is_confirmed=yes or json_output)
-    _settle(client.settle_dead("discard", selection, who=who), "discard", selection, json_output)
+    _settle(partial(client.settle_dead, "discard", selection, who=who), "discard", selection, json_output)
 
 
 def _retry_corrected(client: Client, selection: DeadFilter, args: str, who: str | None, json_output: bool) -> None:
@@ -222,17 +223,20 @@ def _retry_corrected(client: Client, selection: DeadFilter, args: str, who: str 
     print_either(json_output, described, f"{key} is now {new_key}")
 
 
-def _settle(pages: Iterable[SettledPage], verb: str, selection: DeadFilter, json_output: bool) -> None:
-    """Request the pages of a "retry" or "discard", and print the result. Exit with an error if a task is missing or fails."""
+def _settle(call: Callable[..., object], verb: str, selection: DeadFilter, json_output: bool) -> None:
+    """Make the call for a "retry" or "discard", and print the result. Exit with an error if a task is missing or fails."""
     columns = (TextColumn("{task.description}"), BarColumn(), TaskProgressColumn(), TimeRemainingColumn())
     done: list[SettledView] = []
     failed: list[SettledView] = []
     with Progress(*columns, console=Console(stderr=True)) as progress:
         bar = progress.add_task(verb, total=None)
-        for page in pages:
+
+        def add(page: SettledPage) -> None:
             for task in page.tasks:
                 (failed if task.error else done).append(task)
             progress.update(bar, total=page.total, completed=page.looked, description=f"{verb}: {len(done)} done")
+
+        call(on_page=add)
     if json_output:
         print_json({"verb": verb, "done": [asdict(task) for task in done], "failed": [asdict(task) for task in failed]})
     else:

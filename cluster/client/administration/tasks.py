@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 from quorate.cluster.client.administration.blocking_calls import BlockingCalls
 from quorate.cluster.client.call_parts import job_filters
@@ -29,6 +29,8 @@ from quorate.cluster.values.views import (
 )
 
 DELAYED_SHOWN = 200
+
+OnPage = Callable[[SettledPage], object]
 
 
 class TaskMethods(BlockingCalls):
@@ -205,11 +207,12 @@ class TaskMethods(BlockingCalls):
             lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest)
         )
 
-    def settle_dead(self, verb: str, chosen: DeadFilter, *, who: str | None = None) -> Iterator[SettledPage]:
-        """Retry or discard tasks in the dead-letter queue.
+    def settle_dead(
+        self, verb: str, chosen: DeadFilter, *, who: str | None = None, on_page: OnPage | None = None
+    ) -> Iterator[SettledPage]:
+        """Retry or discard tasks in the dead-letter queue, and return when all of them are done.
 
-        Nothing happens until you iterate over the result. It is safe to interrupt the iteration and call again: no task
-        is retried twice.
+        It is safe to interrupt the call and call again: no task is retried twice.
 
         On the command line, use `quorate dead retry` or `quorate dead discard`.
 
@@ -217,15 +220,21 @@ class TaskMethods(BlockingCalls):
             verb: `"retry"` to submit each task again under a new key, or `"discard"`.
             chosen: Which tasks to retry or discard.
             who: The name to record for the change. The default is `user@host`.
+            on_page: Called with each page as it arrives, for example to show the progress.
 
-        Yields:
-            One `SettledPage` per request.
+        Returns:
+            An iterator with one `SettledPage` per request.
 
         Raises:
             Refused: The verb or filter is invalid.
         """
         author = who or caller()
-        return self._pages(lambda cursor: self._conversation.settle_dead(verb, chosen, cursor, author, self._timeout_s))
+        pages = []
+        for page in self._pages(lambda at: self._conversation.settle_dead(verb, chosen, at, author, self._timeout_s)):
+            pages.append(page)
+            if on_page is not None:
+                on_page(page)
+        return iter(pages)
 
     def retry_dead(self, key: int, arguments: Arguments, *, who: str | None = None) -> int:
         """Retry a dead task with corrected arguments, which are validated like those of a submit.
@@ -257,20 +266,25 @@ class TaskMethods(BlockingCalls):
         """
         return self._run(self._conversation.dead_dependencies(keys, self._timeout_s))
 
-    def retry_job(self, keys: Sequence[int], *, who: str | None = None) -> Iterator[SettledPage]:
+    def retry_job(
+        self, keys: Sequence[int], *, who: str | None = None, on_page: OnPage | None = None
+    ) -> Iterator[SettledPage]:
         """Retry dead tasks together with their `dead_dependencies`, as `quorate dead retry --with-dependencies` does.
 
-        As with `settle_dead`, nothing happens until you iterate over the result, and it is safe to call again.
+        It is safe to interrupt the call and call again.
 
         Args:
             keys: The dead tasks' keys, such as that of a job's final step.
             who: The name to record for the change. The default is `user@host`.
+            on_page: Called with each page as it arrives.
 
-        Yields:
-            One `SettledPage` per request.
+        Returns:
+            An iterator with one `SettledPage` per request.
         """
-        for chosen in job_filters(self.dead_dependencies(keys), keys):
-            yield from self.settle_dead("retry", chosen, who=who)
+        filters = job_filters(self.dead_dependencies(keys), keys)
+        return iter(
+            [page for chosen in filters for page in self.settle_dead("retry", chosen, who=who, on_page=on_page)]
+        )
 
     def doubts(self, keys: Sequence[int] = (), *, with_tasks: bool = False) -> Iterator[DoubtsPage]:
         """List the tasks in doubt, whose check could not determine whether their effect happened.

@@ -25,7 +25,7 @@ from quorate.executor import encode_arguments, encode_value
 from tests.clusters import Clusters
 from tests.integration.dispatch.logged_tasks import task_record
 from tests.integration.failed_tasks.ledger_member import ledger_member
-from tests.waiting import each_in_time, until, until_finished
+from tests.waiting import each_in_time, restart_timeout, until, until_finished
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -61,7 +61,11 @@ class ClusterHarness:
         return [one for page in each_in_time(self.client.dead(chosen or DeadFilter())) for one in page.tasks]
 
     def settle(self, verb: str, chosen: DeadFilter) -> list[SettledView]:
-        return [one for page in each_in_time(self.client.settle_dead(verb, chosen, who="tester")) for one in page.tasks]
+        return [
+            one
+            for page in self.client.settle_dead(verb, chosen, who="tester", on_page=lambda _: restart_timeout())
+            for one in page.tasks
+        ]
 
     def stored(self, keys: Sequence[int]) -> list[int]:
         """Return how many records each key has in the task topic."""
@@ -153,9 +157,12 @@ def test_a_bulk_retry_skips_tasks_that_die_again_meanwhile(harness: ClusterHarne
     keys = harness.kill_tasks(tmp_path / "pump", 450)
     # When each that is retried dies before the next call
     retried: list[SettledView] = []
-    for page in harness.client.settle_dead("retry", DeadFilter(handler="fails"), who="tester"):
-        retried += page.tasks
+
+    def await_deaths(page):
+        retried.extend(page.tasks)
         until_finished(harness.client, [one.new_key for one in page.tasks], WITHIN_S)
+
+    harness.client.settle_dead("retry", DeadFilter(handler="fails"), who="tester", on_page=await_deaths)
     # Then
     assert sorted(one.key for one in retried) == sorted(keys)
     assert len(harness.dead()) == 450
@@ -208,7 +215,9 @@ def test_a_bulk_discard_is_paged_and_survives_a_restart(harness: ClusterHarness,
     assert (len(page.tasks), page.omitted) == (5, len(keys) - 5)
     assert sorted(one.died_ms for one in page.tasks) == sorted(one.died_ms for one in harness.dead())[-5:]
     # When
-    pages = list(each_in_time(harness.client.settle_dead("discard", DeadFilter(handler="fails"))))
+    pages = list(
+        harness.client.settle_dead("discard", DeadFilter(handler="fails"), on_page=lambda _: restart_timeout())
+    )
     # Then
     assert len(pages) >= 3
     assert {one.key for page in pages for one in page.tasks} == set(keys)

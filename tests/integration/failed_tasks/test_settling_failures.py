@@ -91,9 +91,16 @@ def test_repeating_an_interrupted_bulk_retry_retries_each_task_once(group: Group
         repaired.touch()
         # When the node dies around the second page, and the third is never requested
         with ThreadPoolExecutor(1) as pool, Client(group.apis[0], timeout_s=15.0) as doomed:
-            pages = doomed.settle_dead("retry", DeadFilter())
-            next(page for page in pages if page.tasks)
-            pool.submit(next, pages)
+            has_first_page = threading.Event()
+
+            def end_at_second_page(page):
+                if has_first_page.is_set():
+                    raise InterruptedError
+                if page.tasks:
+                    has_first_page.set()
+
+            pool.submit(doomed.settle_dead, "retry", DeadFilter(), on_page=end_at_second_page)
+            assert has_first_page.wait(WITHIN_S)
             group.cluster.kill(group.nodes[0]["name"])
         left = [one.key for page in client.dead(DeadFilter()) for one in page.tasks]
         # Then
