@@ -102,6 +102,7 @@ if TYPE_CHECKING:
     from quorate.executor.values.encoding.plain_values import DEPTH_MAX as DEPTH_MAX
     from quorate.executor.values.encoding.plain_values import is_plain as is_plain
     from quorate.executor.values.encoding.plain_values import nearest_value as nearest_value
+    from quorate.executor.values.encoding.plain_values import require_bounded as require_bounded
     from quorate.executor.values.encoding.time_zones import MARKER as MARKER
     from quorate.executor.values.encoding.time_zones import join_zones as join_zones
     from quorate.executor.values.encoding.time_zones import split_zones as split_zones
@@ -192,7 +193,7 @@ _NAMES = {  # module -> the names that it provides
         "model_refusal",
         "with_keyword",
     ),
-    "values.encoding.plain_values": ("DEPTH_MAX", "is_plain", "nearest_value"),
+    "values.encoding.plain_values": ("DEPTH_MAX", "is_plain", "nearest_value", "require_bounded"),
     "values.encoding.time_zones": ("MARKER", "join_zones", "split_zones", "without_repairs"),
     "values.histogram": ("EDGES_S", "Histogram"),
     "values.key_sequence": ("key_runs", "pack_keys", "unpack_keys"),

@@ -11,10 +11,11 @@ from typing import Any, Union, get_args, get_origin
 from quorate.executor.errors import PayloadError
 from quorate.executor.handlers.declared_functions import declared_function, named_function
 from quorate.executor.values.annotations import resolve, signature_of
-from quorate.executor.values.encoding.payload import encode_call
-from quorate.executor.values.typed_values.conversion import with_default
-from quorate.executor.values.typed_values.mismatch import Unresolved
-from quorate.executor.values.typed_values.rehearsal import Use
+from quorate.executor.values.encoding.payload import decode_call, encode_call
+from quorate.executor.values.typed_values.conversion import Converter, with_default
+from quorate.executor.values.typed_values.mismatch import Mismatch, Unresolved
+from quorate.executor.values.typed_values.rehearsal import Use, extends_model
+from quorate.executor.values.typed_values.repairs import attach_repairs
 
 _POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 _NAMED = (Parameter.POSITIONAL_OR_KEYWORD, Parameter.KEYWORD_ONLY)
@@ -63,6 +64,18 @@ class AnnotatedParameters:
             return found is not None and _is_plain(self.annotation(found[0]))
         return False
 
+    def require_fit(self, position_or_name: int | str, plain: object) -> None:
+        """Raise `PayloadError` if the plain form of a model does not fit its parameter, as the worker would find."""
+        if (found := self.find(position_or_name)) is None or found[0].annotation is Parameter.empty:
+            return
+        parameter, path = found
+        try:
+            Converter(is_sent_model=True, checks_metadata=False).convert(plain, self.annotation(parameter), path)
+        except Mismatch as error:
+            raise PayloadError(f"{error}; send the annotated class, or annotate the parameter with a union") from None
+        except PayloadError:  # the worker may be able to evaluate the annotation
+            return
+
 
 def _is_plain(annotation: object) -> bool:
     target = get_origin(annotation) or annotation
@@ -75,6 +88,9 @@ def encode_for(handler: str | Callable[..., Any], args: Sequence[object], kwargs
 
     For a name that no function in this process has, the node decides (`payload.model_refusal`).
     """
+    subclassed: dict[
+        int | str, AnnotatedParameters
+    ] = {}  # the arguments whose annotation may lack some of their fields
 
     def use_of(position_or_name: int | str) -> Use:
         declared = named_function(handler) if isinstance(handler, str) else declared_function(handler)
@@ -89,6 +105,19 @@ def encode_for(handler: str | Callable[..., Any], args: Sequence[object], kwargs
             return Use.PLAIN
         module = getattr(function, "__module__", None) or ""
         parameters = AnnotatedParameters(signature, module, has_context=declared is not None)
-        return Use.PLAIN if parameters.takes_plain_values(position_or_name) else Use.REBUILT
+        if parameters.takes_plain_values(position_or_name):
+            return Use.PLAIN
+        if extends_model(_argument(args, kwargs, position_or_name)):
+            subclassed[position_or_name] = parameters
+        return Use.REBUILT
 
-    return encode_call(args, kwargs, use_of)
+    encoded = encode_call(args, kwargs, use_of)
+    if subclassed:
+        plain_args, plain_kwargs, repairs = decode_call(encoded)
+        for one, parameters in subclassed.items():
+            parameters.require_fit(one, attach_repairs(_argument(plain_args, plain_kwargs, one), repairs[one]))
+    return encoded
+
+
+def _argument(args: Sequence[object], kwargs: Mapping[str, object], position_or_name: int | str) -> object:
+    return kwargs[position_or_name] if isinstance(position_or_name, str) else args[position_or_name]

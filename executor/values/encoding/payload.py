@@ -27,7 +27,14 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.executor.errors import PayloadError, ValueLost
-from quorate.executor.values.encoding.plain_values import equal_value, is_plain, nearest_value, require_plain
+from quorate.executor.values.encoding.plain_values import PAYLOAD_BYTES_MAX as PAYLOAD_BYTES_MAX
+from quorate.executor.values.encoding.plain_values import (
+    equal_value,
+    is_plain,
+    nearest_value,
+    require_bounded,
+    require_plain,
+)
 from quorate.executor.values.encoding.time_zones import (
     MARKER,
     decode_zones,
@@ -41,7 +48,6 @@ from quorate.executor.values.typed_values.flattening import contains_model, flat
 from quorate.executor.values.typed_values.rehearsal import Use, find_repairs
 from quorate.executor.values.typed_values.repairs import Repair, attach_repairs
 
-PAYLOAD_BYTES_MAX = 900_000
 READ_WHOLE_BYTES = 1000  # `call_shape` decodes arguments up to this size; above it, skipping values is faster
 WHY_CHARS_MAX = 500  # the maximum length of the reason in an `encode_lost` placeholder
 EXT_DATETIME, _EXT_DECIMAL, _EXT_UUID, _EXT_DATE, _EXT_LOST = 1, 2, 3, 4, 5
@@ -147,9 +153,10 @@ def encode_value(value: object) -> bytes:
         return _check_size(value, "value")
     if is_plain(value):
         return _encode(value, "value")
+    require_bounded(value, "value")
     plain = nearest_value(value)
     require_plain(plain, "value")
-    if repairs := find_repairs(value, plain, Use.CONVERTIBLE, "value", nearest_value):
+    if repairs := find_repairs(value, plain, Use.RESULT, "value", nearest_value):
         with suppress(PayloadError):  # a result that fits only without its repairs is better than none
             return _encode(plain, "value", repairs=repairs)
     return _encode(plain, "value")
@@ -220,6 +227,7 @@ def encode_call(args: Sequence[object], kwargs: Mapping[str, object], use_of: Ca
     call = [list(args), dict(kwargs)]
     if is_plain(call):
         return _encode(call, "arguments")
+    require_bounded(call, "arguments")
     typed: dict[int | str, tuple[object, object]] = {}
 
     def convert(position_or_name: int | str, value: object) -> object:

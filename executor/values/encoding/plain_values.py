@@ -11,7 +11,7 @@ arguments whose types it restores later. `docs/use/handlers.md` lists the conver
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Mapping, Set
+from collections.abc import Callable, Collection, Mapping, Set
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -31,30 +31,96 @@ _COPIES: dict[Any, Callable[[Any], object]] = {
     bytes: bytes.__bytes__,
 }
 _SCALAR_TYPES = tuple(_COPIES)
-_PLAIN = frozenset({type(None), bool, float, bytes, Decimal, UUID, date})  # every value of these types can be encoded
+_PLAIN = frozenset({type(None), bool, float, Decimal, UUID, date})  # every value of these types can be encoded
+_LEAVES = _PLAIN | {int, datetime}
 _TEXT_MODULES = ("ipaddress", "pydantic.networks")  # their address and URL types are converted to strings
 DEPTH_MAX = 100
 _TOO_DEEP = f"nested deeper than {DEPTH_MAX} (or it contains itself); flatten it"
+PAYLOAD_BYTES_MAX = 900_000
+_TOO_LARGE = (
+    f"the encoded size exceeds the limit of {PAYLOAD_BYTES_MAX} bytes, with shared parts counted each time they appear; "
+    "store the data elsewhere and send a reference to it"
+)
+# The *weight* of a value is a lower bound for its encoded size: one per item, and one per this many characters or bytes.
+# Text is cheap to walk, so a payload that is only somewhat too long still gets an error with its exact size.
+_LENGTH_PER_WEIGHT = 16
 
 
 def is_plain(value: object) -> bool:
     """Return whether `value` can be encoded as it is."""
-    return _first_problem(value, 0) is None
+    return _first_problem(value, 0, [PAYLOAD_BYTES_MAX]) is None
 
 
 def require_plain(value: object, path: str) -> None:
     """Raise `PayloadError` for the first part of `value` that cannot be encoded. `path` names `value` in the error."""
-    if (problem := _first_problem(value, 0)) is not None:
-        where, why = path + problem[0], problem[1]
+    if (problem := _first_problem(value, 0, [PAYLOAD_BYTES_MAX])) is not None:
+        where, why = path if problem[1] is _TOO_LARGE else path + problem[0], problem[1]
         raise PayloadError(f"{where[:200] if why is _TOO_DEEP else where}: {why}")
 
 
-def _first_problem(value: Any, depth: int) -> tuple[str, str] | None:
-    """Return the path below `value` and the reason. Paths are built only then, because they cost more than the checks."""
+def require_bounded(value: object, path: str) -> None:
+    """Raise `PayloadError` if a value contains itself, or repeats shared parts so often that it could never be sent.
+
+    Call this before any other walk of a value that is not plain. It visits each part once, whereas the other walks
+    take exponential time for lists that each contain the next one twice.
+    """
+    weights: dict[int, tuple[object, int]] = {}  # by ID; keeping the part keeps its ID unique
+    repeated = 0
+
+    def weigh(part: Any, depth: int, has_serializer: bool) -> int:
+        nonlocal repeated
+        if known := weights.get(id(part)):
+            if (repeated := repeated + known[1]) > PAYLOAD_BYTES_MAX:
+                raise PayloadError(f"{path}: {_TOO_LARGE}")
+            return known[1]
+        if type(part) is str or type(part) is bytes:
+            weight = len(part) // _LENGTH_PER_WEIGHT
+        elif depth > DEPTH_MAX:
+            if has_serializer:  # it may leave out the part that makes the cycle
+                return 0
+            raise PayloadError(f"{path}: {_TOO_DEEP}")
+        else:
+            inner, has_serializer = _parts_of(part), has_serializer or hasattr(type(part), "__pydantic_serializer__")
+            weight = len(inner) + sum(
+                weigh(one, depth + 1, has_serializer) for one in inner if type(one) not in _LEAVES
+            )
+        if weight:
+            weights[id(part)] = part, weight
+        return weight
+
+    weigh(value, 0, False)
+
+
+def _parts_of(value: Any) -> Collection[object]:
+    """Return the values that a collection, an enum member or a model is sent with."""
+    if isinstance(value, list | tuple | Set):
+        return value
+    if isinstance(value, Mapping):
+        return list(value.values())
+    if isinstance(value, Enum):
+        return [value.value]
+    if dataclasses.is_dataclass(kind := type(value)):
+        return [getattr(value, field.name, None) for field in dataclasses.fields(kind)]
+    if hasattr(kind, "__pydantic_fields_set__"):
+        sent = [vars(value).get(name) for name, field in kind.__pydantic_fields__.items() if not field.exclude]
+        return [*sent, *(value.__pydantic_extra__ or {}).values()]
+    return ()
+
+
+def _first_problem(value: Any, depth: int, weight_left: list[int]) -> tuple[str, str] | None:
+    """Return the path below `value` and the reason. Paths are built only then, because they cost more than the checks.
+
+    `weight_left` has one item, which the whole walk counts down.
+    """
     kind = type(value)
-    if kind is str:
+    if kind is str or kind is bytes:
+        if len(value) >= _LENGTH_PER_WEIGHT:
+            weight_left[0] -= len(value) // _LENGTH_PER_WEIGHT
+            if weight_left[0] < 0:
+                return "", _TOO_LARGE
         try:
-            value.encode()
+            if kind is str:
+                value.encode()
         except UnicodeEncodeError as error:
             return "", f"the str is not valid Unicode ({error.reason}); send bytes"
     elif kind is int:
@@ -68,16 +134,22 @@ def _first_problem(value: Any, depth: int) -> tuple[str, str] | None:
     elif depth >= DEPTH_MAX:
         return "", _TOO_DEEP
     elif kind is list or kind is tuple:
+        weight_left[0] -= len(value)
+        if weight_left[0] < 0:
+            return "", _TOO_LARGE
         for index, item in enumerate(value):
-            if type(item) not in _PLAIN and (problem := _first_problem(item, depth + 1)):
+            if type(item) not in _PLAIN and (problem := _first_problem(item, depth + 1, weight_left)):
                 return f"[{index}]{problem[0]}", problem[1]
     elif kind is dict:
+        weight_left[0] -= len(value)
+        if weight_left[0] < 0:
+            return "", _TOO_LARGE
         for name, item in value.items():
             if type(name) is not str and type(name) is not int:
                 return "", f"a dict key is a {type(name).__name__}; use str or int keys"
-            if problem := _first_problem(name, depth + 1):
+            if problem := _first_problem(name, depth + 1, weight_left):
                 return f" key {name!r}", problem[1]
-            if problem := _first_problem(item, depth + 1):
+            if problem := _first_problem(item, depth + 1, weight_left):
                 return f"[{name!r:.100}]{problem[0]}", problem[1]
     else:
         return "", f"a {kind.__module__}.{kind.__qualname__} cannot be sent; convert it first"
@@ -118,6 +190,8 @@ def nearest_value(value: object, depth: int = 0) -> object:
         value = {one.name: getattr(value, one.name) for one in dataclasses.fields(value)}
     elif callable(dump := getattr(value, "model_dump", None)) and not isinstance(value, type):  # pydantic
         value = dump()
+    if isinstance(value, Mapping) and has_repeated_keys(value):
+        return value
     if isinstance(value, Mapping) and len(renamed := {nearest_key(k): v for k, v in value.items()}) == len(value):
         value = renamed
     return _convert_with(value, nearest_value, depth)

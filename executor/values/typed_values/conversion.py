@@ -34,6 +34,7 @@ from typing import (
 )
 
 from quorate.executor.errors import PayloadError
+from quorate.executor.values.encoding.plain_values import require_bounded
 from quorate.executor.values.typed_values import pydantic_types
 from quorate.executor.values.typed_values.flattening import contains_model, field_names, is_model_class
 from quorate.executor.values.typed_values.mismatch import Mismatch, Unresolved, errors_as_mismatch, expected, name_of
@@ -88,6 +89,7 @@ def convert(value: object, annotation: object, /) -> Any:
     Raises:
         PayloadError: The value does not fit the annotation. The message names the position of the wrong part.
     """
+    require_bounded(value, "value")
     return convert_at("value", value, annotation, Converter())
 
 
@@ -109,7 +111,6 @@ class Converter:
         is_sent_model: The value is the plain form of models. It uses field names instead of pydantic's aliases, and
             pydantic's strict mode does not apply, because tuples, sets and enums arrive in their plain form.
         checks_metadata: Whether pydantic's constraints and validators in `Annotated` apply.
-        subclass_fields: By class name, the fields that the sent subclasses of that class have added.
         preferred: The names of the classes to choose in a union.
         variables: For the fields of `Page[Order]`, where `Page` is generic in `T`, this maps `T` to `Order`. The type
             argument may mention type variables of an outer class, so it is stored with the variables of that class.
@@ -117,7 +118,6 @@ class Converter:
 
     is_sent_model: bool = False
     checks_metadata: bool = True
-    subclass_fields: Mapping[str, Collection[str]] = dataclasses.field(default_factory=dict)
     preferred: Collection[str] = ()
     variables: Mapping[object, tuple[Mapping[Any, Any], object]] = dataclasses.field(default_factory=dict)
 
@@ -155,11 +155,11 @@ class Converter:
     def _instance(self, value: Any, annotation: Any, path: str) -> Any:
         """Convert `value` to a class, which may have type arguments."""
         target, type_args = get_origin(annotation) or annotation, get_args(annotation)
-        if type(value) is dict and (added := self.subclass_fields.get(target.__name__)):
-            kept = value if pydantic_types.allows_extra(target) else field_names(target)
-            value = {name: item for name, item in value.items() if name in kept or name not in added}
         if hasattr(target, "__pydantic_validator__"):
-            return pydantic_types.validate(value, target, path, is_sent_model=self.is_sent_model)
+            built = pydantic_types.validate(value, target, path, is_sent_model=self.is_sent_model)
+            if self.is_sent_model:
+                pydantic_types.require_all_fields(value, built, path)
+            return built
         if dataclasses.is_dataclass(target) or _is_typed_dict(target) or _is_named_tuple(target):
             return self._converter_for(target, type_args)._class_with_fields(value, target, path)
         if target in _MAPPINGS:
@@ -173,15 +173,11 @@ class Converter:
     def repaired_model(self, plain: Any, annotation: Any, repair: Repair, path: str) -> Any:
         """Build a model from the plain form of one that was sent, and apply its repair."""
         target = get_origin(annotation) or annotation
-        converter = Converter(
-            is_sent_model=True,
-            checks_metadata=False,
-            subclass_fields=repair.get("subclass_fields", {}),
-            variables=self.variables,
-        )
+        converter = Converter(is_sent_model=True, checks_metadata=False, variables=self.variables)
         fields = repair.get("fields", plain)
         if "by_alias" in repair and hasattr(target, "__pydantic_validator__"):
             built = pydantic_types.validate(plain_copy(repair["by_alias"]), target, path, is_sent_model=False)
+            pydantic_types.require_all_fields(fields, built, path)
         else:
             built = converter.convert(plain_copy(fields), annotation, path)  # a validator may change its input
         apply_repair(built, repair, fields, converter._converter_for(target, get_args(annotation)).attribute, path)

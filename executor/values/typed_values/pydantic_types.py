@@ -6,15 +6,16 @@ pydantic is never imported. A program that uses these types has imported it alre
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
-from functools import lru_cache
-from typing import Any, Literal, get_args, get_origin, get_type_hints
+from functools import lru_cache, reduce
+from operator import getitem
+from typing import Any, Literal, cast, get_args, get_origin, get_type_hints
 
-from quorate.executor.values.typed_values.flattening import flatten
+from quorate.executor.values.typed_values.flattening import flatten, is_model_class
 from quorate.executor.values.typed_values.mismatch import Mismatch, errors_as_mismatch, invalid
-from quorate.executor.values.typed_values.repairs import plain_copy
+from quorate.executor.values.typed_values.repairs import field_values, items_of, plain_copy
 
 VALIDATORS_CACHED_MAX = 1024
 _SCHEMA_HOOK = "__get_pydantic_core_schema__"
@@ -33,9 +34,33 @@ def has_metadata(annotated: Any) -> bool:
     )
 
 
-def allows_extra(target: type) -> bool:
-    """Return whether `target` is a pydantic model that keeps unknown fields."""
-    return bool(getattr(target, "model_config", {}).get("extra") == "allow")
+def require_all_fields(plain: object, built: object, path: str) -> None:
+    """Raise `Mismatch` if pydantic has ignored a field of a sent model, such as one that a subclass has added."""
+    for steps, kind in _unknown_fields(plain, built, ()):
+        try:
+            reduce(getitem, steps, cast(Any, flatten(built)))  # the class's own serializer may have added it
+        except (LookupError, TypeError):
+            raise Mismatch(
+                f"{'.'.join(map(str, (path, *steps[:-1])))}: {kind} has no field {steps[-1]!r:.100}"
+            ) from None
+
+
+def _unknown_fields(plain: Any, built: Any, steps: tuple[Any, ...]) -> Iterator[tuple[tuple[Any, ...], str]]:
+    """Yield the position of each key of `plain` that is no field of its model in `built`, and that model's name."""
+    while getattr(type(built), "__pydantic_root_model__", False):
+        built = built.root
+    parts: Iterable[tuple[Any, Any]] = ()
+    if type(plain) is dict and is_model_class(kind := type(built)):
+        fields = field_values(built)
+        for name in plain:
+            if name not in fields and name not in getattr(kind, "__pydantic_computed_fields__", ()):
+                yield (*steps, name), kind.__name__
+        parts = ((name, field) for name, field in fields.items() if name in plain)
+    elif type(plain) in (dict, list):
+        parts = zip(plain if type(plain) is dict else range(len(plain)), items_of(built), strict=False)
+    for step, part in parts:
+        if type(plain[step]) in (dict, list):
+            yield from _unknown_fields(plain[step], part, (*steps, step))
 
 
 def is_supported(annotation: object) -> bool:

@@ -51,6 +51,7 @@ class Use(Enum):
 
     REBUILT = "a worker rebuilds them, so a model that cannot be rebuilt is refused"
     CONVERTIBLE = "a program may pass them to `convert`, which fails for a model that cannot be rebuilt"
+    RESULT = "like `CONVERTIBLE`, and an instance of a subclass cannot be converted to a base that lacks its fields"
     UNKNOWN = "like `REBUILT`, but the refusal is left to the node, which knows the handler"
     PLAIN = "they stay plain values"
 
@@ -103,44 +104,55 @@ def _short(reason: str) -> str:
 def _model_repair(sent: Any, plain: Any, use: Use, path: str) -> Repair | None:
     """Return the repair of an outermost model, or `None` if it needs none. Raises `PayloadError`."""
     added = _subclass_fields(sent)
-    if use is Use.CONVERTIBLE and not added:
+    is_convertible = use in (Use.CONVERTIBLE, Use.RESULT)
+    if is_convertible and not (added or (use is Use.RESULT and extends_model(sent))):
         with suppress(PayloadError, _Differs):  # without a repair, `convert` treats the plain form like JSON
             if not _Comparison(_SENT_MODEL).values(
                 sent, Converter().convert(plain_copy(plain), type(sent), path), plain, path
             ):
                 return None
-    converter = dataclasses.replace(_SENT_MODEL, subclass_fields=added)
     errors: list[Exception] = []
-    for start in _starting_points(sent, plain, use):
+    for start in _starting_points(sent, plain, is_convertible):
         if added:
             start["subclass_fields"] = added
         try:
             require_plain([start.get("fields"), start.get("by_alias")], path)
-            built = converter.repaired_model(plain, type(sent), start, path)
-            repair = start | _Comparison(converter).values(sent, built, start.get("fields", plain), path)
+            built = _SENT_MODEL.repaired_model(plain, type(sent), start, path)
+            repair = start | _Comparison(_SENT_MODEL).values(sent, built, start.get("fields", plain), path)
         except Unresolved:
             raise
         except (PayloadError, _Differs) as error:
             errors.append(error)
         else:
             # For `convert`, even an empty repair says that the value is the plain form of a model.
-            return repair if repair or use is Use.CONVERTIBLE else None
+            return repair if repair or is_convertible else None
     raise PayloadError(str(errors[0]))
 
 
-def _starting_points(sent: Any, plain: Any, use: Use) -> Iterator[Repair]:
+def _starting_points(sent: Any, plain: Any, is_convertible: bool) -> Iterator[Repair]:
     """Yield the inputs from which the model may be built, smallest first, as repairs."""
     yield {}
     by_name: Repair = {}
-    if use is Use.CONVERTIBLE and (fields := flatten(sent)) != plain:
+    if is_convertible and (fields := flatten(sent)) != plain:
         by_name = {"fields": fields}
         yield by_name.copy()
     if hasattr(sent, "model_dump"):  # a model with its own `__init__` ignores pydantic's option to use field names
         yield by_name | {"by_alias": flatten(sent.model_dump(by_alias=True, round_trip=True))}
 
 
+def extends_model(value: object) -> bool:
+    """Return whether `value` has an outermost model whose class adds fields to another of the program's models."""
+    return any(_has_smaller_base(kind) for kind in _classes_in(value, enters_models=False))
+
+
+@lru_cache(maxsize=CLASSES_CACHED_MAX)
+def _has_smaller_base(kind: type) -> bool:
+    bases = [base for base in kind.__mro__[1:] if is_model_class(base) and not base.__module__.startswith("pydantic.")]
+    return any({*field_names(kind)} - {*field_names(base)} for base in bases)
+
+
 def _subclass_fields(sent: object) -> dict[str, list[str]]:
-    """Return `Converter.subclass_fields` for the models in `sent`."""
+    """Return `Repair.subclass_fields` for the models in `sent`."""
     added: dict[str, set[str]] = {}
     for kind in _classes_in(sent):
         for base, names in _added_fields(kind):
@@ -268,13 +280,17 @@ class _Comparison:
             repair: Repair = {}
             sent_fields, built_fields = field_values(sent), field_values(built)
             is_same_class = _origin(sent) is _origin(built)
+            if not is_same_class and (names := sent_fields.keys() - built_fields.keys()):
+                raise PayloadError(f"{path}: {type(built).__name__} has no field {min(names)!r}")
+            if names := _added_attributes(sent) - _other_attributes(built).keys():
+                raise PayloadError(f"{path}.{min(names)} is not a field, and would be lost")
             if is_same_class and (names := sent_fields.keys() ^ built_fields.keys()):
                 raise PayloadError(f"{path} would arrive with different extra fields, such as {min(names)!r}")
             for name, built_value in built_fields.items():
                 if (value := sent_fields.get(name, ABSENT)) is not built_value:
                     self._field(sent, built, name, (value, built_value, plain_field(built, plain, name)), repair, path)
             # `__post_init__` derives the other attributes of a dataclass again, which is wrong only for wrong input.
-            if not dataclasses.is_dataclass(built) or "restore" in repair or _has_init_variables(built):
+            if not dataclasses.is_dataclass(built) or "restore" in repair or _has_other_input(built):
                 self._require_same_attributes(sent, built, plain, path)
             given = getattr(sent, "__pydantic_fields_set__", None)
             if given is not None and given & built_fields.keys() != built.__pydantic_fields_set__:
@@ -344,8 +360,16 @@ def _origin(model: object) -> Any:
     return getattr(type(model), "__pydantic_generic_metadata__", {}).get("origin") or type(model)
 
 
-def _has_init_variables(model: Any) -> bool:
-    return len(model.__dataclass_fields__) > len(dataclasses.fields(model))
+def _added_attributes(model: object) -> set[str]:
+    """Return the names of a model's public attributes that are neither fields nor cached properties."""
+    public = (name for name in _other_attributes(model) if not name.startswith("_"))
+    return {name for name in public if not hasattr(getattr(type(model), name, None), "__get__")}
+
+
+def _has_other_input(model: Any) -> bool:
+    """Return whether a dataclass may take more than its fields: `InitVar`s, or parameters of an undecorated subclass."""
+    has_own_init = "__init__" in vars(type(model)) and "__dataclass_fields__" not in vars(type(model))
+    return has_own_init or len(model.__dataclass_fields__) > len(dataclasses.fields(model))
 
 
 def _is_equal(one: Any, other: Any) -> bool:

@@ -29,7 +29,8 @@ class Repair(TypedDict, total=False):
         model: In the plain form, the repair of the model that starts here.
         fields: The fields by name, if the plain form has other keys or values, as that of a result may.
         by_alias: The input for pydantic, if the model accepts only its aliases.
-        subclass_fields: See `Converter`.
+        subclass_fields: By class name, the fields that sent subclasses have added. Nothing reads it, but idempotency keys
+            are derived from the repairs, so it must stay.
         restore: The fields to set again from the plain form, each with the names of the classes to prefer in a union.
         inside: The repairs of the values of fields.
         given: pydantic's `model_fields_set`.

@@ -19,7 +19,8 @@ from quorate.cluster.compat.celery_imitation import states
 from quorate.cluster.compat.celery_imitation.current import find_task
 from quorate.cluster.compat.celery_imitation.differences import USE_CELERY, warn_once
 from quorate.cluster.values.errors import Refused
-from quorate.executor.internal_api import DEPTH_MAX, nearest_value
+from quorate.executor import PayloadError
+from quorate.executor.internal_api import DEPTH_MAX, nearest_value, require_bounded
 
 # Reserved keyword arguments. A worker removes them before it calls the task.
 RETRIES = "celery:retries"  # an offset: Celery's `request.retries` is the number of earlier attempts plus this
@@ -141,6 +142,10 @@ def dump_call(call: StoredCall, *, is_json: bool, task: str = "") -> tuple[tuple
 
     Give the name of the `task` if the arguments come from the application, so that a model among them is reported.
     """
+    try:
+        require_bounded([call.args, call.kwargs, call.input], "arguments")
+    except PayloadError as error:
+        raise Refused(str(error)) from None
     encoder = _Encoder(is_json=is_json)
     args = tuple(encoder.encode(call.args))
     kwargs = {name: encoder.encode(value) for name, value in call.kwargs.items()}
@@ -182,6 +187,10 @@ def load_call(args: Sequence[Any], kwargs: Mapping[str, Any]) -> StoredCall:
 
 def dump_result(result: StoredResult, *, is_json: bool) -> Any:
     """Return the value to store for `result`. An ordinary successful result is stored without a wrapper."""
+    try:
+        require_bounded(result.value, "value")
+    except PayloadError:
+        return result.value  # for the payload encoder to refuse
     encoder = _Encoder(is_json=is_json, is_result=True)
     value = encoder.encode(result.value)
     if result.state == states.SUCCESS and not encoder.has_tags and not _is_wrapper(value):

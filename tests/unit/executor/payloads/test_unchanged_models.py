@@ -20,11 +20,13 @@ import msgpack
 import pydantic
 import pytest
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, Json, PrivateAttr, RootModel
+from starlette.datastructures import MultiDict
 from typing_extensions import ReadOnly, TypedDict
 
 from quorate import Batch, Call, PayloadError, convert, handler
 from quorate.executor import decode_arguments, decode_value, encode_arguments, encode_value, testing
 from quorate.executor.handlers.annotated_parameters import encode_for
+from quorate.executor.handlers.parameter_types import ParameterTypes
 from quorate.executor.handlers.registry import registered
 from quorate.executor.running.worker_process.calls import HandlerCall, InvalidCall
 from quorate.executor.values.encoding.payload import decode_call, model_refusal, with_keyword
@@ -227,11 +229,91 @@ def test_unset_fields_stay_unset(route: Any) -> None:
     assert [one.model_fields_set for one in route(Patches(frozenset([patch])), Patches).patches] == [{"name"}]
 
 
+class Signup(Patch, frozen=True):
+    password: str = ""
+
+
 @ROUTES
-def test_a_subclass_arrives_as_the_annotated_class(route: Any) -> None:
-    assert route(RushOrder(7), Order) == Order(7)
-    assert route(Page([RushOrder(7)]), Page[Order]) == Page([Order(7)])
+@pytest.mark.parametrize(
+    ("value", "annotation"),
+    [
+        (RushOrder(7), Order),
+        (Page([RushOrder(7)]), Page[Order]),
+        (Signup(password="x"), Patch),
+        ({"a": [Signup(password="x")]}, dict[str, list[Patch]]),
+        (Holder(either=Signup(password="x")), Holder),
+        (Patches(frozenset([Signup(password="x")])), Patches),
+    ],
+)
+def test_a_subclass_that_would_lose_a_field_is_refused(route: Any, value: object, annotation: object) -> None:
+    with pytest.raises(
+        (PayloadError, TypeError), match=r"has no field '(hours|password)'|would not arrive|cannot be rebuilt"
+    ):
+        route(value, annotation)
+
+
+@pytest.mark.parametrize(("value", "annotation"), [(RushOrder(7), Order), (Signup(), Patch), (Holder(), Money | Twin)])
+def test_a_worker_drops_no_field_of_a_model_from_a_sender_without_the_handler(
+    value: object, annotation: object
+) -> None:
+    args, kwargs, typed = decode_call(encode_for("not imported", [value], {}))
+    with pytest.raises(PayloadError, match="has no field"):
+        ParameterTypes(testing._registered(receiver(annotation))).convert(args, kwargs, typed)
+
+
+@ROUTES
+def test_a_subclass_arrives_in_a_union_that_names_it(route: Any) -> None:
     assert route(RushOrder(7, 2), Order | RushOrder) == RushOrder(7, 2)
+    assert route(Signup(password="x"), Patch | Signup) == Signup(password="x")
+
+
+@ROUTES
+def test_an_attribute_that_would_be_lost_is_refused(route: Any) -> None:
+    class Gift(Order):
+        def __init__(self, number: int, note: str = "") -> None:
+            self.number, self.note = number, note
+
+    order = Order(7)
+    order.note = "fragile"
+    for value in (order, Gift(7, "fragile")):
+        with pytest.raises(PayloadError, match="note is not a field"):
+            route(value, type(value))
+
+
+def shared(pair: Any, leaf: object = ()) -> object:
+    for _ in range(40):
+        leaf = pair(leaf)
+    return leaf
+
+
+class Anything(BaseModel):
+    value: Any
+
+
+def cycle() -> list[Any]:
+    value: list[Any] = [Path("/")]
+    value += [value, value]
+    return value
+
+
+@pytest.mark.parametrize(
+    "walk", [encode_value, lambda one: encode_arguments([one], {}), lambda one: convert(one, Page)]
+)
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda: shared(lambda one: [one, one]),
+        lambda: shared(lambda one: {"a": one, "b": one}, Kind.CREATED),
+        lambda: shared(lambda one: Page([one, one])),
+        lambda: Anything(value=shared(lambda one: (one, one))),
+        lambda: ["x" * 800_000] * 800_000,
+        lambda: [b"x" * 800_000] * 800_000,
+        cycle,
+    ],
+)
+def test_shared_parts_are_refused_without_visiting_each_repetition(walk: Any, build: Any) -> None:
+    with pytest.raises(PayloadError, match=r"limit of 900000|contains itself"):
+        walk(build())
 
 
 def test_a_defaultdict_keeps_working() -> None:
@@ -436,3 +518,8 @@ def test_release_0_3_and_this_version_read_each_others_models(tmp_path: Path) ->
     receive = handler(name="released patch")(receiver(Patch))
     HandlerCall(registered()["released patch"], "released patch").call_plain(arguments)
     assert receive.received == convert(decode_value(result), Patch) == patch
+
+
+def test_a_result_with_several_values_for_one_key_is_refused() -> None:
+    with pytest.raises(PayloadError, match="cannot be sent"):
+        encode_value(MultiDict([("tag", "a"), ("tag", "b")]))
