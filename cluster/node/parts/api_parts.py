@@ -94,6 +94,7 @@ class ApiParts:
             submits,
             kafka.durable,
             failed=local.failed,
+            older_than=local.others.older_than,
         )
         waiters = FinishWaits(ledger.executed, local.is_closing, local.failed)
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Mapping
+from operator import attrgetter
 from typing import NamedTuple
 
 from quorate.cluster.node.schedules.fire_times import FireTimes, ScheduleError
 from quorate.cluster.node.schedules.firing_decision import due_ms, fire_times_of
-from quorate.cluster.node.schedules.schedule_state import ScheduleState
+from quorate.cluster.node.schedules.schedule_state import ScheduleState, is_ahead
 
 
 class Entry(NamedTuple):
@@ -32,6 +33,7 @@ class Agenda:
         self.unreadable: dict[str, str] = {}
         self._entries: dict[str, Entry] = {}
         self._heap: list[tuple[int, str]] = []  # outdated items are dropped when they are popped
+        self._furthest: ScheduleState | None = None  # the recurring schedule with the latest decided fire time
 
     def follow(self, states: Mapping[str, ScheduleState]) -> None:
         """Bring the agenda in line with `states`, the current state of every schedule by name."""
@@ -43,6 +45,12 @@ class Agenda:
             known = self._entries.get(name)
             if known is None or known.state is not state:
                 self._enter(name, state, known)
+        recurring = (state for state in states.values() if not state.schedule.at_ms)
+        self._furthest = max(recurring, key=attrgetter("decided_through_ms"), default=None)
+
+    def has_any_ahead(self, now_ms: int) -> bool:
+        """Return whether some schedule `is_ahead`."""
+        return self._furthest is not None and is_ahead(self._furthest, now_ms)
 
     def due(self, now_ms: int, at_most: int) -> list[Entry]:
         """Return the due entries, most overdue first. An entry is returned again until its state changes."""

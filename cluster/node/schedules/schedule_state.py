@@ -10,6 +10,7 @@ from quorate.cluster.node.schedules.schedule_check import ARGUMENTS_BYTES_MAX, N
 from quorate.cluster.values.schedule import Schedule
 
 OPEN_MAX = 1000  # firings per schedule that are not stored yet; bounds the catch-up after a long outage
+AHEAD_MS_MAX = 600_000  # if a clock goes back by less, schedules wait for it, so that nothing fires twice
 TEXT_CHARACTERS_MAX = 300  # for any string without a limit of its own
 
 _TYPES = {"str": str, "int": int, "bytes": bytes}
@@ -69,6 +70,11 @@ class ScheduleState:
     def is_over(self) -> bool:
         """Whether this is a one-time schedule that has nothing left to fire or store."""
         return 0 < self.schedule.at_ms <= self.decided_through_ms and not self.open
+
+
+def is_ahead(state: ScheduleState, now_ms: int) -> bool:
+    """Return whether a recurring schedule has progressed so far into the future that a clock must have been wrong."""
+    return not state.schedule.at_ms and state.decided_through_ms > now_ms + AHEAD_MS_MAX
 
 
 def is_running(state: ScheduleState, is_executed: Callable[[int], bool]) -> bool:

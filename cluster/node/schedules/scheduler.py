@@ -16,18 +16,20 @@ from __future__ import annotations
 import logging
 import threading
 import time
+from collections.abc import Callable, Collection
 from concurrent.futures import Future
 from itertools import islice
 from typing import Any
 
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.members import features
 from quorate.cluster.node.schedules.agenda import Agenda, Entry
 from quorate.cluster.node.schedules.fire_times import ScheduleError
 from quorate.cluster.node.schedules.firing_decision import Decision, decide, storable
 from quorate.cluster.node.schedules.firing_task import task_of
-from quorate.cluster.node.schedules.schedule_state import Firing, ScheduleState
-from quorate.cluster.node.schedules.schedules_table import SchedulesTable, confirm, fire
+from quorate.cluster.node.schedules.schedule_state import Firing, ScheduleState, is_ahead
+from quorate.cluster.node.schedules.schedules_table import SchedulesTable, confirm, fire, rewind
 from quorate.cluster.node.submitting.confirmed_store import CONFIRM_S, store_confirmed
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.values.errors import Unavailable
@@ -50,6 +52,7 @@ class ScheduleRunner:
 
     `node` is this node's peer address. `has_changed` is set whenever `table` changes. `submits` reserves keys and
     encodes tasks. `producer` must use `acks=all`. `failed` is called with the exception if the thread dies.
+    `older_than` is that of `OtherNodes`.
     """
 
     def __init__(
@@ -61,6 +64,7 @@ class ScheduleRunner:
         submits: Submits,
         producer: TaskProducer,
         failed: Failed,
+        older_than: Callable[[features.Release], Collection[str]] = lambda feature: (),
     ) -> None:
         self._node = node
         self._table = table
@@ -69,6 +73,7 @@ class ScheduleRunner:
         self._submits = submits
         self._producer = producer
         self._failed = failed
+        self._older_than = older_than
         self._agenda: Agenda | None = None  # the schedules by next due time; only while this node leads
         self._backoffs: dict[str, tuple[float, str]] = {}  # by schedule name: monotonic retry time, and reason
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
@@ -112,6 +117,8 @@ class ScheduleRunner:
             self._has_changed.set()
         self._update_agenda(self._agenda)
         now_ms = wall_clock_ms()
+        if self._agenda.has_any_ahead(now_ms) and not self._older_than(features.SCHEDULE_REWINDS):
+            self._rewind(now_ms)
         due = self._agenda.due(now_ms, BATCH_MAX)
         if due:
             self._propose_firings(due, now_ms)
@@ -127,6 +134,14 @@ class ScheduleRunner:
         agenda.follow(self._table.states())
         for name in agenda.unreadable.keys() - known:
             log.error("schedule_unreadable name=%s why=%s", name, agenda.unreadable[name])
+
+    def _rewind(self, now_ms: int) -> None:
+        """Reset the schedules that a wrong clock has moved into the future, where they would not fire until then."""
+        ahead = [state for state in self._table.states().values() if is_ahead(state, now_ms)][:BATCH_MAX]
+        futures = [self._ledger.command_future(rewind(state.schedule.name), timeout_s=TIMEOUT_S) for state in ahead]
+        for state, future in zip(ahead, futures, strict=True):
+            if future.result(TIMEOUT_S):
+                log.warning("schedule_rewound name=%s by_ms=%d", state.schedule.name, state.decided_through_ms - now_ms)
 
     def _propose_firings(self, due: list[Entry], now_ms: int) -> None:
         """Decide which times of the due schedules fire, give each firing a key, and propose them to the ledger."""

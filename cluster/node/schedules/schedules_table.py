@@ -23,6 +23,7 @@ from typing import Any
 
 import msgpack
 
+from quorate.cluster.node.members import features
 from quorate.cluster.node.schedules.schedule_check import NAME_CHARACTERS_MAX, TIME_MS_MAX
 from quorate.cluster.node.schedules.schedule_state import (
     OPEN_MAX,
@@ -30,6 +31,7 @@ from quorate.cluster.node.schedules.schedule_state import (
     Firing,
     ScheduleState,
     Skipped,
+    is_ahead,
     is_running,
     read_schedule,
     read_state,
@@ -53,7 +55,7 @@ class SchedulesTable:
     """
 
     name = "schedules"
-    version = 1
+    version = 2
     opcodes = (OPCODE,)
 
     def __init__(self, on_change: Callable[[], None] = lambda: None, *, schedules_max: int = SCHEDULES_MAX) -> None:
@@ -63,6 +65,16 @@ class SchedulesTable:
         self._number = 0
         self._on_change = on_change
         self._schedules_max = schedules_max
+        self._has_rewound = False
+
+    @property
+    def snapshot_version(self) -> int:
+        """The version to write. Both have the same format, and 2 only records that a schedule has been rewound."""
+        return self.version if self._has_rewound else 1
+
+    @property
+    def protocol_min(self) -> int:
+        return features.SCHEDULE_REWINDS.protocol if self._has_rewound else 0
 
     def states(self) -> dict[str, ScheduleState]:
         """Return a consistent copy of the states, by name."""
@@ -89,6 +101,8 @@ class SchedulesTable:
                 if (found.number, found.decided_through_ms) != (number, after_ms):
                     raise CommandRefused(f"schedule {name!r} was changed, or decided by another node")
                 return self._fire(found, through_ms, _skipped(skipped), _firings(flat), context)
+            case [int(), "rewind", str(name)]:
+                return self._rewind(self._existing(name), context.time_ms)
             case [int(), "confirm", str(name), list(keys)]:
                 return self._confirm(self._existing(name), keys)
             case _:
@@ -158,6 +172,15 @@ class SchedulesTable:
         self._put(
             replace(state, is_paused=is_paused, who=who, changed_ms=now_ms, decided_through_ms=decided_through_ms)
         )
+        return True
+
+    def _rewind(self, state: ScheduleState, now_ms: int) -> bool:
+        """Continue from now, if a wrong clock has decided future fire times. Return whether it has."""
+        self._has_rewound = True
+        if not is_ahead(state, now_ms):
+            return False
+        self._number += 1
+        self._put(replace(state, number=self._number, added_ms=min(state.added_ms, now_ms), decided_through_ms=now_ms))
         return True
 
     def _run(self, state: ScheduleState, key: int, context: Context) -> int:
@@ -234,6 +257,7 @@ class SchedulesTable:
         self._number = msgpack.unpackb(pieces[0]) if pieces else 0
         states = [read_state(row) for piece in pieces[1:] for row in msgpack.unpackb(piece)]
         self._states = {state.schedule.name: state for state in states}
+        self._has_rewound = version >= 2
         self._on_change()
 
 
@@ -252,6 +276,11 @@ def pause(name: str, who: str) -> list[Any]:
 
 def resume(name: str, who: str) -> list[Any]:
     return [OPCODE, "resume", name, who[:TEXT_CHARACTERS_MAX]]
+
+
+def rewind(name: str) -> list[Any]:
+    """Return the command that resets a schedule which `is_ahead`. All nodes must run version 0.8 or later."""
+    return [OPCODE, "rewind", name]
 
 
 def run(name: str, key: int) -> list[Any]:

@@ -1,6 +1,7 @@
 """While Kafka is unavailable, the firings of a schedule wait, and this is logged once."""
 
 import threading
+import time
 from contextlib import ExitStack
 
 import pytest
@@ -19,10 +20,10 @@ from tests.waiting import until
 pytestmark = pytest.mark.slow
 
 
-def test_held_firings_are_logged_once(harness, caplog):  # noqa: F811
+def test_held_firings_are_logged_once_and_a_schedule_in_the_future_is_rewound(harness, caplog):  # noqa: F811
     keys, failures = harness.keys, []
-    for _ in range(5):
-        keys.command(harness.decision())
+    keys.command(harness.decision())  # an hour from now, as if by a wrong clock
+    keys.command(harness.decision())
     with ExitStack() as stops:
         producer = TaskProducer("127.0.0.1:1", acks="all", name="test")
         stops.callback(producer.stop, 0.5)
@@ -41,3 +42,4 @@ def test_held_firings_are_logged_once(harness, caplog):  # noqa: F811
         stops.callback(scheduler.stop)
         until(lambda: "schedule_held" in caplog.text, "the schedule is held")
     assert (caplog.text.count("Kafka did not acknowledge"), failures) == (1, [])
+    assert harness.state().decided_through_ms <= time.time() * 1000

@@ -17,6 +17,7 @@ from quorate.cluster.node.schedules.schedules_table import (
     pause,
     remove,
     resume,
+    rewind,
     run,
 )
 from quorate.cluster.values.schedule import Schedule
@@ -157,3 +158,14 @@ def test_who_replaces_the_arguments_only_loses_no_firing_and_has_none_again(tabl
     assert (
         (after.added_ms, after.decided_through_ms) == (before.added_ms, before.decided_through_ms) == (1000, 3_601_000)
     )
+
+
+def test_a_schedule_that_a_wrong_clock_has_moved_days_ahead_is_rewound(table: Table) -> None:
+    week_ms = 7 * 86_400_000
+    table.fire(week_ms, Firing(week_ms, 1))
+    assert table.do(rewind("s"), week_ms - 600_000) is False
+    assert table.do(rewind("s"), 5000) is True
+    assert (table.get("s").decided_through_ms, table.get("s").open) == (5000, (Firing(week_ms, 1),))
+    copy = SchedulesTable()
+    copy.load(list(table.freeze()), table.snapshot_version)
+    assert (SchedulesTable().protocol_min, copy.protocol_min) == (0, 7)
