@@ -11,7 +11,8 @@ task 300. A node that has just started gets its floor from the nodes that ran be
    its floor is the lowest key that had not been issued when it started reading.
 
 If the results topic is deleted and created again, the running nodes know which results it had. They write a floor of
-a second kind, which only nodes that start later adopt.
+a second kind, which only nodes that start later adopt. If no node was running, the first one that starts again
+notices the new topic ID, and writes the lowest key that has not been issued.
 """
 
 from __future__ import annotations
@@ -79,6 +80,13 @@ class Floors:
         if (floor := published if is_trusted else first_new_key) is not None:
             self._index.assume_gone_below(floor)
             self.is_known = True
+            if self._has_seen_replacement:
+                self._unpublished_deleted_floor = self._index.floor
+
+    @property
+    def is_published(self) -> bool:
+        """Whether the topic tells later readers about every replacement that this node has seen."""
+        return self.is_known and not self._unpublished_deleted_floor
 
     def due_record(self, now_ms: int) -> tuple[bytes, bytes] | None:
         """Return the key and value of the record to publish now, if any."""

@@ -11,10 +11,11 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import TypeVar
 
+from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.whole_topics import Rows, WholeTopics
@@ -38,6 +39,7 @@ from quorate.cluster.values.log.topics import dead_topic, results_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.watched_thread import WatchedThread
 
+STAMP_FILE = "results-topic.stamp"  # identifies the topic that this node last read
 DEAD_TTL_S = 1e12  # dead-letter records do not expire
 START_TIMEOUT_S = 5.0
 POLL_S = 0.2
@@ -94,6 +96,10 @@ class ResultReader:
         self._backlog: dict[PartitionId, records.Span] = {}  # the unread offsets below `_next_offsets`
         self._first_new_key: int | None = None  # this key and higher ones have no records in the backlog
         self._has_new_partitions = False
+        self._stamp_path = settings.data_dir / STAMP_FILE
+        self._saved_stamp = ""
+        with suppress(OSError, ValueError):
+            self._saved_stamp = self._stamp_path.read_text(encoding="ascii")
         self._upkeep_at = 0.0
         self._was_asked = threading.Event()
         self._thread = WatchedThread("results", self._run, failed)
@@ -230,6 +236,8 @@ class ResultReader:
         if not (self._next_offsets or self._index.floor):
             begins |= {(topic, number): offset for number, offset in self._saved.load(stored, self._chunks).items()}
         with self._index_changed:
+            if not self._next_offsets and self._saved_stamp and self._stamp() not in ("", self._saved_stamp):
+                self._floors.topic_replaced(had_read_all=False)  # while this node was stopped
             for one in ends.keys() - self._next_offsets.keys():
                 self._next_offsets[one] = ends[one]
                 if (first := begins.get(one, 0)) < ends[one]:
@@ -305,6 +313,15 @@ class ResultReader:
             self._saved.save_if_due()
             if (record := self._floors.due_record(now_ms)) is not None:
                 self._producer.send(self._results_topic, [record], _log_floor_errors)
+        if self._floors.is_published and (stamp := self._stamp()) not in ("", self._saved_stamp):
+            with suppress(OSError):  # tried again in the next upkeep
+                replace_file(self._stamp_path, stamp.encode())
+                self._saved_stamp = stamp
+
+    def _stamp(self) -> str:
+        """Return what tells the results topic from earlier ones with its name, or "" if Kafka reports no topic IDs."""
+        stamp = self._follower.stamp(self._results_topic)
+        return "" if stamp is None else f"{self._results_topic} {stamp}"
 
 
 def _entries(rows: Sequence[Row]) -> list[Entry]:

@@ -161,6 +161,19 @@ def test_an_expired_result_raises_result_gone_instead_of_returning_none(kafka: s
     assert harness.client.submit("nothing").result(WITHIN_S) is None
 
 
+def test_a_results_topic_that_was_replaced_during_a_stop_gives_result_gone(kafka: str, clusters: Clusters) -> None:
+    harness = ClusterHarness(clusters)
+    some, topic = harness.client.submit("doubled", 4), results_topic(harness.prefix)
+    assert some.result(WITHIN_S) == 8
+    harness.cluster.down()
+    admin = AdminClient({"bootstrap.servers": kafka})
+    admin.delete_topics([topic])[topic].result(WITHIN_S)
+    until(lambda: topic not in admin.list_topics(timeout=WITHIN_S).topics, "the topic is deleted")
+    harness.cluster.up()
+    assert harness.is_gone(some.key)
+    assert harness.client.submit("nothing").result(WITHIN_S) is None
+
+
 def test_result_retention_is_the_ttl_plus_slack(kafka: str, harness: ClusterHarness) -> None:
     harness.client.submit("doubled", 1).result(WITHIN_S)  # ensures that the result reader has started
     asked = ConfigResource(ResourceType.TOPIC, results_topic(harness.prefix))
