@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from dataclasses import asdict
 from datetime import UTC, datetime
 
@@ -13,13 +12,9 @@ from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose, expiring_inputs, late_dependents
+from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.log.reasons import Cause
-from quorate.cluster.values.views import MachineView, QueueView, UnfinishedView
-
-DELAYED_TASKS_MAX = 1000
-DEPENDENT_QUEUES_MAX = 20  # each costs a read from Kafka
+from quorate.cluster.values.views import MachineView
 
 
 @with_client
@@ -43,20 +38,7 @@ def doctor(client: Client, json_output: JsonOption = False) -> None:
     except Unavailable:  # no node is ready, which the other findings explain
         queues = ()
     findings = diagnose(nodes, machines, datetime.now(UTC), queues)
-    findings += expiring_inputs(list(_oldest_dependents(client, queues)), machines)
-    if not any(one.is_wrong for one in findings):  # otherwise the search might only wait for its timeout
-        with suppress(Unavailable):
-            findings += late_dependents(client.delayed(limit=DELAYED_TASKS_MAX).tasks, machines)
     print_findings(findings, machines, json_output=json_output)
-
-
-def _oldest_dependents(client: Client, queues: Sequence[QueueView]) -> Iterator[UnfinishedView]:
-    """Yield the oldest listed task of each of the largest queues that wait for dependencies."""
-    blocked = (queue for queue in queues if queue.reason == Cause.AFTER.queue_code)
-    with suppress(Unavailable):  # the other findings explain it
-        for queue in sorted(blocked, key=lambda queue: -queue.waiting)[:DEPENDENT_QUEUES_MAX]:
-            if tasks := next(client.unfinished(handler=queue.handler)).tasks:
-                yield min(tasks, key=lambda task: task.submitted_ms)
 
 
 def print_findings(findings: Sequence[Finding], machines: Sequence[MachineView], *, json_output: bool) -> None:

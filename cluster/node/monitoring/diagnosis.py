@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from quorate.cluster.node.monitoring.health import ledger_loss, problems_of
 from quorate.cluster.node.queues.queue_counts import OTHERS
 from quorate.cluster.values.log.reasons import FAULTS, Cause
-from quorate.cluster.values.views import DelayedView, MachineView, NodeView, QueueView, UnfinishedView, WorkerState
+from quorate.cluster.values.views import MachineView, NodeView, QueueView, WorkerState
 
 MEBIBYTE = 1 << 20
 DISK_FREE_MIN = 1 << 30  # the journal allocates 64 MiB at a time, and a snapshot is as large as the ledger
@@ -28,7 +28,6 @@ CLOCKS_APART_MS = 1_000  # clock skew shifts purges, delays and displayed times
 CLOCKS_FAR_APART_MS = 30_000
 STALL_S = 60.0  # a queue is stalled if a task has waited this long for no recorded reason, and none is running
 CERTIFICATE_SOON = timedelta(days=30)
-RESULT_TTL_SHARE = 0.75  # a dependent that has waited this long may soon lose the results of its dependencies
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,35 +51,6 @@ def diagnose(
     for machine in machines:
         found += [*_machine(machine, now), *_adjustments(machine)]
     return sorted(found, key=lambda one: not one.is_wrong)
-
-
-def expiring_inputs(dependents: Sequence[UnfinishedView], machines: Sequence[MachineView]) -> Iterator[Finding]:
-    """Find the dependents that have waited for most of the time for which results are kept."""
-    for machine in machines[:1]:  # a setting that differs between nodes has a finding of its own
-        ttl_s = float(machine.shared.get("result_ttl_s", "inf"))
-        for task in dependents:
-            if (waited_s := (machine.now_ms - task.submitted_ms) / 1000) > RESULT_TTL_SHARE * ttl_s:
-                yield _warning(
-                    f"handler {task.handler}",
-                    f"tasks wait for their dependencies, task {task.key} for {waited_s:,.0f} s, but results expire after "
-                    f"{ttl_s:,.0f} s, and a task that reads an expired result fails: see `quorate explain {task.key}`, "
-                    "or raise --result-ttl-s",
-                )
-
-
-def late_dependents(delayed: Sequence[DelayedView], machines: Sequence[MachineView]) -> Iterator[Finding]:
-    """Find, for each handler, a dependent that is delayed for most of the time for which results are kept."""
-    for machine in machines[:1]:
-        ttl_s = float(machine.shared.get("result_ttl_s", "inf"))
-        delays_s = ((task, (task.due_ms - task.submitted_ms) / 1000) for task in delayed if task.has_dependencies)
-        late = {task.handler: (task.key, delay_s) for task, delay_s in delays_s if delay_s > RESULT_TTL_SHARE * ttl_s}
-        for handler, (key, delay_s) in late.items():
-            yield _warning(
-                f"handler {handler}",
-                f"task {key} has dependencies and is due {delay_s:,.0f} s after its submit, but results expire after "
-                f"{ttl_s:,.0f} s, and a task that reads an expired result fails: shorten the delay, or raise "
-                "--result-ttl-s",
-            )
 
 
 def _members(nodes: Sequence[NodeView]) -> Iterator[Finding]:

@@ -25,6 +25,7 @@ from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.local_tasks import LocalTasks
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
+from quorate.cluster.node.results.needed_results import NeededResults
 from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
@@ -117,6 +118,7 @@ class ApiParts:
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(local, local_tasks.reply)
         jobs = Jobs(settings, ledger, running.results)
+        self.needed_results = NeededResults(settings, ledger, running.results, jobs, kafka.durable, local.failed)
         parts_with_counters = (
             sites,
             submits,

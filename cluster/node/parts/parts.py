@@ -79,6 +79,7 @@ class Parts:
             background.purged_delays: Start.SEPARATELY,
             background.limit_shares: Start.SEPARATELY,
             api.scheduler: Start.SEPARATELY,
+            api.needed_results: Start.CAUGHT_UP,
             self.api.peers: Start.WITH_NODE,
             kafka.topic_switch: Start.WITH_NODE,
             background.housekeeping: Start.WITH_NODE,

@@ -160,6 +160,14 @@ class ResultIndex:
                     found |= {key: (*found.get(key, ()), span) for key in wanted & chunk.keys}
         return found
 
+    def keys_by_age(self, now_ms: int) -> tuple[list[BitMap64], list[BitMap64]]:
+        """Return the keys of the chunks that have reached half of the TTL, and those of the others."""
+        older, newer = list[BitMap64](), list[BitMap64]()
+        for chunk in self._chunks():
+            is_older = (chunk.oldest_ms or chunk.newest_ms) <= now_ms - self._ttl_ms // 2
+            (older if is_older else newer).append(chunk.keys)
+        return older, newer
+
     def unless_expired(self, at_ms: int, value: bytes, now_ms: int) -> Found:
         return Found(is_gone=True) if self.has_expired(at_ms, now_ms) else Found(value)
 

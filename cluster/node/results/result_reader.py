@@ -15,6 +15,8 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import TypeVar
 
+from pyroaring import BitMap64
+
 from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
@@ -127,6 +129,19 @@ class ResultReader:
             for key, stored in newest.items()
             if is_complete or stored is None or stored.value != LOST_RESULT
         }
+
+    def aging_keys(self) -> BitMap64:
+        """Return the keys whose newest results have reached about half of their TTL. Raises `Unavailable`."""
+        with self._lock:
+            if self._has_backlog(self._results_topic):
+                raise Unavailable("the stored results have not all been read yet")
+            older, newer = self._index.keys_by_age(wall_clock_ms())
+        aging = BitMap64()
+        for keys in older:  # outside the lock, because a day has many chunks
+            aging |= keys
+        for keys in newer:
+            aging -= keys
+        return aging
 
     def dead_records(self, keys: Sequence[int], timeout_s: float) -> dict[int, DeadRecord]:
         """Return the dead-letter records of those keys that are indexed and could be read in time."""

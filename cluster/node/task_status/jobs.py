@@ -11,6 +11,8 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 
+from pyroaring import BitMap64
+
 from quorate.cluster.clocks import seconds_left
 from quorate.cluster.kafka.queries.open_dependents import dependents_in
 from quorate.cluster.kafka.queries.open_records import OpenRecords
@@ -55,6 +57,16 @@ class Jobs:
             self._read_dependents(found, time.monotonic() + timeout_s, has_key)
             is_complete = True
         return dependents_view(self._unfinished(found), is_complete=is_complete)
+
+    def needed_keys(self, *, timeout_s: float) -> tuple[BitMap64, bool]:
+        """Return the dependencies of all unfinished tasks, and whether the search was complete."""
+        found, needed, is_complete = dict[int, bytes](), BitMap64(), False
+        with suppress(Unavailable):
+            self._read_dependents(found, time.monotonic() + timeout_s, bool)
+            is_complete = True
+        for packed in set(self._unfinished(found).values()):
+            needed |= job_graph.current_keys(packed, self._ledger)
+        return needed, is_complete
 
     def dead_dependencies(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """See `job_graph.dead_dependencies`. Raises `Unavailable`."""

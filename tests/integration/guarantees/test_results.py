@@ -9,9 +9,7 @@ from types import SimpleNamespace
 import grpc
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
-from typer.testing import CliRunner
 
-from quorate.cluster.cli.main import app
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
@@ -261,15 +259,17 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str,
     assert [reader.errors for reader in readers] == [[]] * 4
 
 
-def test_doctor_warns_of_a_dependent_that_waits_longer_than_results_are_kept(clusters: Clusters) -> None:
-    harness = ClusterHarness(clusters, result_ttl_s=2.0)
-    key = harness.client.options(after=harness.client.reserve(1)).submit("nothing").key
-    delayed = harness.client.options(after=key, delay_s=3600).submit("doubled", 1).key
-    harness.client.options(delay_s=7200).submit("doubled", 2)
-    warnings = f"tasks wait for their dependencies, task {key} for", f"task {delayed} has dependencies and is due"
-
-    def has_warned() -> bool:
-        output = CliRunner().invoke(app, ["doctor", "--api", harness.apis[0]]).output
-        return all(warning in output for warning in warnings)
-
-    until(has_warned, within_s=WITHIN_S)
+def test_a_result_is_kept_until_its_dependents_have_finished(clusters: Clusters) -> None:
+    harness = ClusterHarness(clusters, result_ttl_s=8.0)
+    client, [awaited] = harness.client, harness.client.reserve(1)
+    needed, needed_later = client.submit("doubled", 1), client.submit("doubled", 2)
+    dependents = [
+        client.options(after=[needed, awaited]).submit("nothing").key,
+        client.options(after=needed_later, delay_s=FAR_S).submit("nothing").key,
+    ]
+    client.wait([needed.key, needed_later.key], WITHIN_S)
+    unneeded = client.submit("doubled", 3)
+    until(lambda: harness.is_gone(unneeded.key), "a newer result has expired", within_s=WITHIN_S)
+    assert (needed.result(WITHIN_S), needed_later.result(WITHIN_S)) == (2, 4)
+    assert all(client.cancel(dependents))
+    until(lambda: harness.is_gone(needed.key), "the result has expired", within_s=WITHIN_S)

@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from quorate.cluster.node.monitoring.diagnosis import diagnose, expiring_inputs
-from quorate.cluster.values.views import MachineView, NodeView, PeerView, UnfinishedView, WorkerState, WorkerView
+from quorate.cluster.node.monitoring.diagnosis import diagnose
+from quorate.cluster.values.views import MachineView, NodeView, PeerView, WorkerState, WorkerView
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 WELL = MachineView(
@@ -110,13 +110,6 @@ def test_members_that_are_missing_or_cut_off_are_named(nodes: list[NodeView], ab
     (found,) = diagnose(nodes, [], NOW)
     assert (found.is_wrong, found.about) == (True, about)
     assert re.search(words, found.sentence)
-
-
-@pytest.mark.parametrize(("waited_s", "warnings"), [(74, 0), (76, 1)])
-def test_a_dependent_is_reported_before_the_results_of_its_dependencies_expire(waited_s: int, warnings: int) -> None:
-    task = UnfinishedView(key=7, state="waiting", handler="h", submitted_ms=WELL.now_ms - 1000 * waited_s)
-    found = list(expiring_inputs([task], [replace(WELL, shared={"result_ttl_s": "100.0"})]))
-    assert [(one.is_wrong, "task 7 for 76 s" in one.sentence) for one in found] == [(False, True)] * warnings
 
 
 def test_only_a_worker_that_cannot_run_its_tasks_is_an_error_and_its_adjustments_are_warnings() -> None:
