@@ -19,7 +19,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from quorate.cluster.node.cancels.cancel_answer import LedgerFacts, can_mark_cancelled, decide_answer
+from quorate.cluster.node.cancels.cancel_answer import (
+    LedgerFacts,
+    answer_until_checked,
+    can_mark_cancelled,
+    decide_answer,
+    needs_check,
+)
 from quorate.cluster.node.dependencies.dead_hooks import hook_envelope
 from quorate.cluster.node.dependencies.links import Link, answer_for_used_up_key, duplicate_link
 from quorate.cluster.node.dependencies.verdict import Cancel, Fail, Replace, Start, Wait, WaitForRetry, judge, rewritten
@@ -508,7 +514,10 @@ class MemoryTasks:
         if key in self._deliveries:
             self._deliveries[key].handle(CancelsChanged(keys=self._cancelling))
         started = {key: self._ledger.session} if key in self._deliveries else {}  # as a node would report it
-        if can_mark_cancelled(before, started, _this_node):  # the task is not running, so record it as cancelled now
+        if can_mark_cancelled(before, started, _this_node):  # the task is not running
+            if key in self.unfinished and needs_check(decode_envelope(self.unfinished[key].value)):
+                self.make_due(key)
+                return answer_until_checked(key, before.attempt, is_due=True)
             self._ledger.perform(operations.cancel([key]))
             self._remove_if_finished(key)
         attempt = max(before.attempt, int(key in started))

@@ -308,7 +308,8 @@ class CancelState(enum.Enum):
 
     Attributes:
         CANCELLED: The task is not running and never will.
-        RUNNING: The task had started and is being interrupted. Wait for it to learn its final state.
+        RUNNING: The task is being interrupted, or checked for the effect of an earlier attempt. Wait for it to learn
+            its final state.
         TOO_LATE: The task had already finished.
         IN_DOUBT: It is unknown whether the task's effect happened. An operator must decide.
         UNSURE: A node that may be running the task did not respond. The task will not start elsewhere; cancel again.

@@ -76,6 +76,8 @@ def describe_cancellation(cancellation: Cancellation) -> str:
             detail = f": it was interrupted on {cancellation.node} and may have had part of its effect"
         case CancelState.CANCELLED if cancellation.attempt:
             detail = f": it had been attempted up to {counted(cancellation.attempt, 'time')}"
+        case CancelState.RUNNING if cancellation.why:
+            detail = f": {cancellation.why}; wait for it with `quorate wait {cancellation.key}`"
         case CancelState.RUNNING:
             detail = f" on {cancellation.node}: asked to stop; wait for it with `quorate wait {cancellation.key}`, or force it with --kill"
         case _:

@@ -6,7 +6,8 @@ The task may be running on any node, so the node that handles the request (`node
 2. It waits for every node to acknowledge the request and to report whether it had started the task. A node that does
    not acknowledge in time is *silent*.
 3. If no node is silent and `can_mark_cancelled` allows it, it marks the task with the outcome "cancelled". If a
-   node `is_about_to_mark` the task itself, it waits briefly for that instead.
+   node `is_about_to_mark` the task itself, it waits briefly for that instead. An exactly-once task that waits
+   for a retry may have taken effect, so it is made due instead. The node that claims it calls its check.
 4. It calls `decide_answer`, which returns the first answer that applies:
 
     the task is marked as cancelled      -> cancelled, or unsure while a node is silent
@@ -25,8 +26,11 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from quorate.cluster.node.cancels.cancels_table import CancelsState
+from quorate.cluster.node.retries.retry_record import PRIOR_GUARANTEE
+from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import Claim, ClaimState, Outcome
+from quorate.executor import Guarantee
 
 
 class SessionLookup(Protocol):
@@ -78,6 +82,25 @@ def can_mark_cancelled(facts: LedgerFacts, started: Mapping[int, int], session_i
         return True
     _, is_open = session_info(session)
     return not is_open
+
+
+def may_await_retry(facts: LedgerFacts) -> bool:
+    """Return whether an attempt may have ended without an outcome, so that the task's record is that of a retry."""
+    return facts.claim is not None and (facts.claim.state is ClaimState.ENDED or facts.attempt > 1)
+
+
+def needs_check(envelope: Envelope) -> bool:
+    """Return whether this is the retry of an exactly-once task, which only its check can show to have had no effect."""
+    return envelope.options.get(PRIOR_GUARANTEE) == Guarantee.EXACTLY_ONCE.value
+
+
+def answer_until_checked(key: int, attempt: int, *, is_due: bool) -> Cancellation:
+    """Return the answer for a retry that was left unmarked. `is_due` says that it was found and is due for its check."""
+    if is_due:
+        why = "an earlier attempt may have taken effect, so the task's check decides whether it is done or cancelled"
+        return Cancellation(key=key, state=CancelState.RUNNING, attempt=attempt, why=why)
+    why = "the task will not run again, but Kafka did not answer in time whether it needs a check; cancel it again"
+    return Cancellation(key=key, state=CancelState.UNSURE, attempt=attempt, why=why)
 
 
 def is_about_to_mark(facts: LedgerFacts, started: Mapping[int, int], session_info: SessionLookup) -> bool:

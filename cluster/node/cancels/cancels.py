@@ -17,12 +17,15 @@ from quorate.backoff import Backoff
 from quorate.cluster.clocks import polling
 from quorate.cluster.node.cancels.cancel_answer import (
     LedgerFacts,
+    answer_until_checked,
     can_mark_cancelled,
     decide_answer,
     is_about_to_mark,
+    may_await_retry,
     unacknowledged_sessions,
 )
 from quorate.cluster.node.cancels.cancels_table import CancelsTable, unwanted
+from quorate.cluster.node.cancels.retry_checks import RetryChecks
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.values.errors import Unavailable
@@ -39,11 +42,14 @@ _log = logging.getLogger(__name__)
 class Cancels:
     """Implements the cancel call. Thread-safe. `name` is this node's name."""
 
-    def __init__(self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory) -> None:
+    def __init__(
+        self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory, retries: RetryChecks
+    ) -> None:
         self._name = name
         self._ledger = ledger
         self._table = table
         self._history = history
+        self._retries = retries
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Cancel tasks, and return the result for each. Raises `Unavailable`.
@@ -61,9 +67,13 @@ class Cancels:
             silent_sessions = self._await_acks(number, min(ACK_TIMEOUT_S, timeout_s * 0.7))
         session_names, started = SessionNames(self._ledger, self._name), self._table.state.started
         after_acks = self._ledger_facts(keys)
+        unchecked: dict[int, bool] = {}
         # A silent node may be running one of the tasks, so nothing can be marked until it has acknowledged.
         if not silent_sessions:
-            self._mark([one.key for one in after_acks if can_mark_cancelled(one, started, session_names)], deadline)
+            idle = [one for one in after_acks if can_mark_cancelled(one, started, session_names)]
+            if retrying := {one.key: one.attempt for one in idle if may_await_retry(one)}:
+                unchecked = self._retries.hasten(retrying, max(0.1, deadline - time.monotonic()) * 0.7)
+            self._mark([one.key for one in idle if one.key not in unchecked], deadline)
             self._await_marks(keys, started, session_names, deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
         after_marks = self._ledger_facts(keys)
@@ -75,7 +85,9 @@ class Cancels:
         # Marking a task removes its claim, so the attempt number comes from the two earlier reads.
         attempts = (max(one.attempt, attempts_made(later)) for one, later in zip(initial, after_acks, strict=True))
         return [
-            decide_answer(final, started, session_names, silent_nodes=silent_nodes, attempt=attempt)
+            answer_until_checked(final.key, attempt, is_due=unchecked[final.key])
+            if final.key in unchecked and final.outcome is None
+            else decide_answer(final, started, session_names, silent_nodes=silent_nodes, attempt=attempt)
             for final, attempt in zip(after_marks, attempts, strict=True)
         ]
 

@@ -7,6 +7,7 @@ import time
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.node.cancels.cancels import Cancels
+from quorate.cluster.node.cancels.retry_checks import RetryChecks
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
@@ -119,6 +120,7 @@ class ApiParts:
         peer_queries = PeerQueries(local, local_tasks.reply)
         jobs = Jobs(settings, ledger, running.results)
         self.needed_results = NeededResults(settings, ledger, running.results, jobs, kafka.durable, local.failed)
+        early = EarlyRuns(prefix, ledger, self.delay_lookup, kafka.durable)
         parts_with_counters = (
             sites,
             submits,
@@ -151,7 +153,9 @@ class ApiParts:
                 jobs,
                 deletions=kafka.audit.since_key,
             ),
-            cancels=Cancels(settings.name, ledger, local.cancels, history),
+            cancels=Cancels(
+                settings.name, ledger, local.cancels, history, RetryChecks(self.delay_lookup, stored_tasks, early)
+            ),
             jobs=jobs,
             dead=dead,
             delayed=delayed,
@@ -176,7 +180,7 @@ class ApiParts:
             backlog=backlog,
             peers=peer_queries,
             waiting=WaitingTasks(access, prefix, ledger),
-            early=EarlyRuns(prefix, ledger, self.delay_lookup, kafka.durable),
+            early=early,
             partition_count=lambda: scanner.task_partitions,
         )
 

@@ -115,6 +115,12 @@ def contract_pays(folder: str, is_paid: bool) -> None:
         raise ConnectionError("nobody heard that it is paid")
 
 
+@handler(guarantee="exactly-once", check=was_paid, settle_s=0.1)
+def contract_pays_later(folder: str, is_paid: bool) -> None:
+    note(folder, "paid" if is_paid else "tried")
+    raise RetryLater(3600.0)
+
+
 @handler(guarantee="exactly-once", check=was_paid, settle_s=0.1, retry=None)
 def contract_pays_once(folder: str, is_paid: bool) -> None:
     note(folder, "paid" if is_paid or noted(folder) else "tried")

@@ -208,6 +208,16 @@ def test_retry_later_is_waited_for(world: World, client: Client, tmp_path: Path)
     assert handle.result(WITHIN_S) == 2
 
 
+@pytest.mark.parametrize("is_paid", [True, False])
+def test_the_check_decides_about_a_cancelled_retry(world: World, client: Client, tmp_path: Path, is_paid: bool) -> None:
+    handle = client.submit("contract_pays_later", str(tmp_path), is_paid)
+    until(world, lambda: handle.status().state is TaskState.RETRYING and handle.status().due_ms)
+    assert not (handle.cancel() and is_paid)
+    handle.wait(WITHIN_S)
+    assert handle.status().state is (TaskState.DONE if is_paid else TaskState.CANCELLED)
+    assert len(noted(str(tmp_path))) == 1
+
+
 def test_a_task_that_waits_for_its_next_attempt_can_be_cancelled(world: World, client: Client, tmp_path: Path) -> None:
     handle = client.submit("contract_later", str(tmp_path), 600.0)
     # The error and the due time come from Kafka, and may appear later than the state.
