@@ -49,8 +49,9 @@ class Table(Protocol):
     A table must be deterministic so that all members agree: it changes only in `apply` and `load`, and uses no clock,
     randomness or I/O.
 
-    Two optional attributes support rolling upgrades. While `is_unused` is true, the table is left out of snapshots, so
-    that a version without the table can still read them. `protocol_min` is the oldest version of the node-to-node
+    Optional attributes support rolling upgrades. While `is_unused` is true, the table is left out of snapshots, so
+    that a version without the table can still read them. `snapshot_version` is written instead of `version`, for as
+    long as the state fits an older format. `protocol_min` is the oldest version of the node-to-node
     protocol that the table allows. When it increases, peers that speak only older versions are disconnected and
     refused; see `KeyService.peer_protocols`.
     """

@@ -169,7 +169,8 @@ def test_a_results_topic_that_was_replaced_during_a_stop_gives_result_gone(kafka
     until(lambda: topic not in admin.list_topics(timeout=WITHIN_S).topics, "the topic is deleted")
     harness.cluster.up()
     assert harness.is_gone(some.key)
-    assert harness.client.submit("nothing").result(WITHIN_S) is None
+    with Client(harness.apis[0]) as client:  # the other one still has keys from before the stop
+        assert client.submit("nothing").result(WITHIN_S) is None
 
 
 def test_result_retention_is_the_ttl_plus_slack(kafka: str, harness: ClusterHarness) -> None:

@@ -66,6 +66,7 @@ COMMANDS: dict[str, list[Any]] = {
     "confirm firing": [schedules.OPCODE, "confirm", "s", [9]],
     "run schedule": [schedules.OPCODE, "run", "s", 10],
     "pause schedule": [schedules.OPCODE, "pause", "s", "who"],
+    "rewind schedule": schedules.rewind("s"),
     "remove schedule": schedules.remove("s"),
     "append to order": [task_order.OPCODE, "append", [[5, 11], [5, 12]]],
     "confirm order": [task_order.OPCODE, "confirm", [[5, 11]]],
