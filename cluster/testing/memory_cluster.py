@@ -8,7 +8,6 @@ The ledger is not replicated. Parameters that only a real node needs, such as `t
 
 from __future__ import annotations
 
-import secrets
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -110,7 +109,7 @@ class MemoryCluster(MemoryQueues):
         table, orders, self._pauses = SchedulesTable(), OrderTable(), LimitPauses()
         self._handlers = handlers
         self._now_ms = now_ms
-        self._cluster_id = secrets.token_hex(8)
+        self._cluster_id = f"{first_key:x}"
         self._arguments_of = arguments_of
         self._ledger = SingleLedger([table, orders, orders.bursts, self._pauses], first_key=first_key)
         self._dead = MemoryDead(self._ledger, now_ms=now_ms)

@@ -30,8 +30,6 @@ from quorate.cluster.values.views import (
 
 DELAYED_SHOWN = 200
 
-OnPage = Callable[[SettledPage], object]
-
 
 class TaskMethods(BlockingCalls):
     """A base class of `Client`."""
@@ -208,7 +206,12 @@ class TaskMethods(BlockingCalls):
         )
 
     def settle_dead(
-        self, verb: str, chosen: DeadFilter, *, who: str | None = None, on_page: OnPage | None = None
+        self,
+        verb: str,
+        chosen: DeadFilter,
+        *,
+        who: str | None = None,
+        on_page: Callable[[SettledPage], object] | None = None,
     ) -> Iterator[SettledPage]:
         """Retry or discard tasks in the dead-letter queue, and return when all of them are done.
 
@@ -267,7 +270,7 @@ class TaskMethods(BlockingCalls):
         return self._run(self._conversation.dead_dependencies(keys, self._timeout_s))
 
     def retry_job(
-        self, keys: Sequence[int], *, who: str | None = None, on_page: OnPage | None = None
+        self, keys: Sequence[int], *, who: str | None = None, on_page: Callable[[SettledPage], object] | None = None
     ) -> Iterator[SettledPage]:
         """Retry dead tasks together with their `dead_dependencies`, as `quorate dead retry --with-dependencies` does.
 

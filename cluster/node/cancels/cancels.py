@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from quorate.backoff import Backoff
@@ -25,7 +25,6 @@ from quorate.cluster.node.cancels.cancel_answer import (
     unacknowledged_sessions,
 )
 from quorate.cluster.node.cancels.cancels_table import CancelsTable, unwanted
-from quorate.cluster.node.cancels.retry_checks import RetryChecks
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.values.errors import Unavailable
@@ -36,6 +35,8 @@ ACK_TIMEOUT_S = 3.0  # how long one call waits for a silent node; the caller can
 MARK_WAIT_S = 1.0  # how long it waits for a node that has claimed a task in order to mark it
 PAUSE = Backoff(0.001, 0.02)
 
+HastenChecks = Callable[[Mapping[int, int], float], dict[int, bool]]  # `RetryChecks.hasten`
+
 _log = logging.getLogger(__name__)
 
 
@@ -43,13 +44,13 @@ class Cancels:
     """Implements the cancel call. Thread-safe. `name` is this node's name."""
 
     def __init__(
-        self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory, retries: RetryChecks
+        self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory, hasten_checks: HastenChecks
     ) -> None:
         self._name = name
         self._ledger = ledger
         self._table = table
         self._history = history
-        self._retries = retries
+        self._hasten_checks = hasten_checks
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
         """Cancel tasks, and return the result for each. Raises `Unavailable`.
@@ -72,7 +73,7 @@ class Cancels:
         if not silent_sessions:
             idle = [one for one in after_acks if can_mark_cancelled(one, started, session_names)]
             if retrying := {one.key: one.attempt for one in idle if may_await_retry(one)}:
-                unchecked = self._retries.hasten(retrying, max(0.1, deadline - time.monotonic()) * 0.7)
+                unchecked = self._hasten_checks(retrying, max(0.1, deadline - time.monotonic()) * 0.7)
             self._mark([one.key for one in idle if one.key not in unchecked], deadline)
             self._await_marks(keys, started, session_names, deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}

@@ -7,7 +7,6 @@ import time
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.node.cancels.cancels import Cancels
-from quorate.cluster.node.cancels.retry_checks import RetryChecks
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
@@ -26,7 +25,6 @@ from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.local_tasks import LocalTasks
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
-from quorate.cluster.node.results.needed_results import NeededResults
 from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
@@ -37,6 +35,8 @@ from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.jobs import Jobs
+from quorate.cluster.node.task_status.needed_results import NeededResults
+from quorate.cluster.node.task_status.retry_checks import RetryChecks
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
@@ -154,7 +154,11 @@ class ApiParts:
                 deletions=kafka.audit.since_key,
             ),
             cancels=Cancels(
-                settings.name, ledger, local.cancels, history, RetryChecks(self.delay_lookup, stored_tasks, early)
+                settings.name,
+                ledger,
+                local.cancels,
+                history,
+                RetryChecks(self.delay_lookup, stored_tasks, early).hasten,
             ),
             jobs=jobs,
             dead=dead,

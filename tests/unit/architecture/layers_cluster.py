@@ -69,7 +69,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "results": "floors result_index",
     "retries": "retry_record",
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
-    "submitting": "admission aliases call_check debounced_store known_handlers unique_lookup",
+    "submitting": "admission aliases call_check debounced_store fingerprints known_handlers unique_lookup",
     "task_status": "claim_status counts reason_sentences",
     "workers": "adoption",
 }
