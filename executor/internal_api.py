@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.registry import qualified_name as qualified_name
     from quorate.executor.handlers.registry import registered as registered
     from quorate.executor.handlers.registry import set_time_limit as set_time_limit
+    from quorate.executor.handlers.return_values import returns_none as returns_none
     from quorate.executor.handlers.source import PRELOAD as PRELOAD
     from quorate.executor.handlers.source import VARIABLE as VARIABLE
     from quorate.executor.handlers.source import of_modules as of_modules
@@ -150,6 +151,7 @@ _NAMES = {  # module -> the names that it provides
     "handlers.parameters": ("misfit", "takes_by_name"),
     "handlers.plugins.plugin_directory": ("PluginDirectory",),
     "handlers.registry": ("qualified_name", "registered", "set_time_limit"),
+    "handlers.return_values": ("returns_none",),
     "retries": (
         "ATTEMPTS_MAX",
         "DEATHS",

@@ -6,9 +6,11 @@ reported as running until an operator decides.
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from django.conf import settings
@@ -22,7 +24,7 @@ from quorate.cluster.values.errors import ResultGone, ResultLost
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.views import DeadFilter
 from quorate.executor import PayloadError, decode_arguments
-from quorate.executor.internal_api import ATTEMPTS_MAX
+from quorate.executor.internal_api import ATTEMPTS_MAX, returns_none
 
 if TYPE_CHECKING:
     from quorate.cluster.client.client import Client
@@ -30,6 +32,25 @@ if TYPE_CHECKING:
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # The modules of Quorate's own exceptions, whose names are stored without the "quorate." prefix
 _OWN_ERRORS = ("cluster.values.errors.", "consensus.errors.", "executor.errors.")
+
+
+class _Lost(Enum):
+    """Stands in for a return value that no run has stored. It survives pickling, as in Django's cache."""
+
+    VALUE = "lost"
+
+
+class TaskResult(api.TaskResult):  # type: ignore[misc]
+    """Django's result, which does not mistake a lost return value for `None`."""
+
+    __slots__ = ()
+
+    @property
+    def return_value(self) -> Any:
+        """The task's return value. Raises `ValueError` if it has none."""
+        if (value := super().return_value) is _Lost.VALUE:
+            raise ValueError("the task's check has confirmed its effect, but no run has stored a return value")
+        return value
 
 
 def signing_secrets() -> list[bytes]:
@@ -47,7 +68,7 @@ def datetime_from_ms(at_ms: int) -> datetime | None:
 
 def new_result(task: Any, result_id: str, enqueued_ms: int, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
     """Return the `TaskResult` of a task that has not started. Raises `TypeError` unless the arguments are JSON."""
-    return api.TaskResult(
+    return TaskResult(
         task=task,
         id=result_id,
         status=api.Status.READY,
@@ -109,23 +130,23 @@ def fetch(client: Client, task: Any, result_id: str, parsed_id: ResultId) -> Any
                 result, Run(error_class="quorate.TaskDead", traceback="the task expired before it could start")
             )
         case TaskState.DONE | TaskState.DEAD:
-            run = _returned(client, parsed_id.key) if status.state is TaskState.DONE else _dead(client, status)
+            run = _returned(client, task, parsed_id.key) if status.state is TaskState.DONE else _dead(client, status)
             set_running(result, run.attempts, run.worker, run.started_ms)
             set_finished(result, run)
             update(result, args=run.args, kwargs=run.kwargs)
     return result
 
 
-def _returned(client: Client, key: int) -> Run:
+def _returned(client: Client, task: Any, key: int) -> Run:
     """Return the run that a successful task stored as its result.
 
     An interrupted exactly-once task may have been completed without another run, because its effect had already
-    happened. It has stored no result, so all fields of the `Run` have their defaults.
+    happened. It has stored no result, so its return value is known only if the function always returns `None`.
     """
     try:
         return from_dict(Run, client.result(key))
     except ResultLost:
-        return Run()
+        return Run(return_value=None if returns_none(task.func, inspect.signature(task.func)) else _Lost.VALUE)
     except ResultGone as gone:
         raise api.TaskResultDoesNotExist(str(gone)) from None
 

@@ -128,7 +128,10 @@ class Shared:
         assert refreshed(tasks.overrun.enqueue()).errors[0].exception_class is TaskTimedOut
 
     def test_a_check_receives_the_arguments(self) -> None:
-        assert [refreshed(tasks.pay.enqueue(order)).return_value for order in (1, 2)] == [None, "paid now"]
+        checked, ran = (refreshed(tasks.pay.enqueue(order)) for order in (1, 2))
+        assert (checked.status, ran.return_value) == ("SUCCESSFUL", "paid now")
+        with self.assertRaisesMessage(ValueError, "no run has stored a return value"):
+            _ = checked.return_value
 
     def test_run_after_delays_a_task_which_can_be_cancelled(self) -> None:
         due = timezone.now().replace(microsecond=0) + timedelta(hours=1)
