@@ -141,10 +141,12 @@ def _submit_file(client: Client, tasks: TaskFile) -> Totals:
     from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
     columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TimeRemainingColumn())
-    with tasks, Progress(*columns, console=Console(stderr=True)) as progress:
-        bar = progress.add_task("submitting", total=tasks.count, completed=tasks.acknowledged_count)
-        for done in tasks.submit_rest(client):
-            progress.update(bar, advance=done)
+    with tasks:
+        batches = tasks.submit_rest(client)
+        with Progress(*columns, console=Console(stderr=True)) as progress:
+            bar = progress.add_task("submitting", total=tasks.count, completed=tasks.acknowledged_count)
+            for done in batches:
+                progress.update(bar, advance=done)
     return tasks.totals
 
 

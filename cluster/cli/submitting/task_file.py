@@ -221,9 +221,15 @@ class TaskFile:
             self._journal.close()
 
     def submit_rest(self, client: Client) -> Iterator[int]:
-        """Submit the remaining batches and yield their sizes. Can be resumed after `Unavailable` or `Exhausted`."""
+        """Return an iterator that submits the remaining batches and yields their sizes.
+
+        The submit can be resumed after `Unavailable` or `Exhausted`. Raises `Refused` for another cluster's journal.
+        """
         if self.journal_path is not None:
             self._bind_journal(self.journal_path, _cluster_id(client))
+        return self._submit_batches(client)
+
+    def _submit_batches(self, client: Client) -> Iterator[int]:
         self.totals.submitted_earlier = self.acknowledged_count - len(self._refused_earlier)
         self._note_refused(self._refused_earlier)
         refused_numbers = {number for number, _ in self._refused_earlier}
