@@ -107,7 +107,7 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
         burst = client.options(debounce_key="open", delay_s=3600).submit("at_least_once", *call).key
         has_dependents = release != "0.4"
         dependents = [client.options(after=paused).submit("at_least_once", *call).key] if has_dependents else []
-        added: list[int] = []
+        added = [once := client.options(unique="once").submit("at_least_once", *call).key]
         with steady_submits(client, effects) as keys:
             for member, version in [(first, "today"), (second, "today"), (last, "today"), (second, release)]:
                 member.stop()
@@ -116,6 +116,8 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
                 with Client(member.api, timeout_s=WITHIN_S) as restarted:
                     added += restarted.options(tenant="acme").submit_many("exactly_once", [call] * 6).keys
                     added.append(restarted.options(debounce_key="doc").submit("at_least_once", *call).key)
+                    if member is not last:  # without an old node, a unique value would rule out the rollback
+                        assert restarted.options(unique="once").submit("at_least_once", *call).key == once
                     if has_dependents:
                         added.append(restarted.options(after=added[-2:-1]).submit("at_least_once", *call).key)
                     assert "at_least_once" in {queue.handler for queue in restarted.queues().queues}
