@@ -72,7 +72,7 @@ def secure(certs: Path) -> dict[str, str]:
     (certs / "tokens").touch(0o600)
     (certs / "tokens").write_text(f"operate bench {token}\n")
     os.environ.update(QUORATE_CA=ca, QUORATE_TOKEN=token)  # for the clients in this process, and the workers
-    return {"QUORATE_TLS_DIR": str(certs), "QUORATE_API_TLS": "1", "QUORATE_API_TOKENS": str(certs / "tokens")}
+    return {"QUORATE_TLS_DIR": str(certs), "QUORATE_API_TOKENS": str(certs / "tokens")}
 
 
 def of_layout(directory: Path, workers: int, share: float) -> Figures:

@@ -14,6 +14,9 @@ from quorate.cluster.values.errors import SettingsError
 if TYPE_CHECKING:
     from quorate.executor.internal_api import Access
 
+INSECURE_VARIABLE = "QUORATE_INSECURE"
+TRUE_WORDS = ("1", "true", "t", "yes", "y", "on")  # as for the variable of a node or a worker
+
 
 def api_access(
     addresses: str, token: str, ca: str | Path, certificate: str | Path
@@ -29,12 +32,27 @@ def api_access(
         return parse_addresses(own.api), access
     parsed = parse_addresses(addresses or transports().address)  # only a test's transport has a default address
     token = token or os.environ.get("QUORATE_TOKEN", "").strip()
-    return parsed, _access(
+    access = _access(
         token,
         ca or os.environ.get("QUORATE_CA", ""),
         certificate or os.environ.get("QUORATE_CERTIFICATE", ""),
         token_file="" if token else os.environ.get("QUORATE_TOKEN_FILE", ""),
     )
+    if access is not None and access.ca is None and not transports().address:
+        _refuse_cleartext(parsed)
+    return parsed, access
+
+
+def _refuse_cleartext(addresses: tuple[str, ...]) -> None:
+    """Raise `SettingsError` if a token without TLS would leave this machine, unless the environment allows that."""
+    from quorate.executor.internal_api import is_loopback
+
+    remote = [address for address in addresses if not is_loopback(address)]
+    if remote and os.environ.get(INSECURE_VARIABLE, "").strip().lower() not in TRUE_WORDS:
+        raise SettingsError(
+            f"the token would be sent to {remote[0]} unencrypted: set QUORATE_CA to the path of the cluster's ca.crt, or "
+            f"set {INSECURE_VARIABLE}=1 if the nodes run with --insecure"
+        )
 
 
 def _access(

@@ -3,19 +3,23 @@
 When a node dies, the other nodes must normally wait for the lease of its session to expire. A helper process that
 outlives the node runs this program to close the session earlier (`node/members/last_will.py`):
 
-`python -m quorate.cluster.client.last_will NODE SESSION ADDRESSES [CA CERTIFICATE]`
+`python -m quorate.cluster.client.last_will NODE SESSION ADDRESSES TOKENS [CA CERTIFICATE]`
 
-NODE is the dead node's Raft address, and ADDRESSES are the API addresses to report to.
+NODE is the dead node's Raft address, and ADDRESSES are the API addresses to report to. TOKENS is the node's
+`--api-tokens` file, or empty.
 """
 
 from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
+from quorate.cluster.values.configuration.api_roles import read_callers
 from quorate.cluster.values.errors import QuorateError
+from quorate.executor.internal_api import read_text_file
 
 DEADLINE_S = 10.0  # the lease has expired by then
 ATTEMPT_S = 5.0
@@ -23,10 +27,11 @@ RETRY_S = 0.1  # the other node may notice the lost connection a moment later
 
 
 def main(arguments: Sequence[str]) -> int:
-    node, session, addresses, *files = arguments
+    node, session, addresses, tokens, *files = arguments
     ca, certificate = files or ("", "")
+    token = read_callers(read_text_file(Path(tokens)), tokens)[0].token if tokens else ""
 
-    with Client(addresses, timeout_s=ATTEMPT_S, ca=ca, certificate=certificate) as client:
+    with Client(addresses, timeout_s=ATTEMPT_S, token=token, ca=ca, certificate=certificate) as client:
         for _ in polling(DEADLINE_S, RETRY_S):
             try:
                 client.session_ended(node, int(session))

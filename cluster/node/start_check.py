@@ -20,18 +20,17 @@ from quorate.cluster.node.node import HANDLERS_S
 from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.executor import Executor, ExecutorError, Guarantee
-from quorate.executor.internal_api import is_loopback
 
 START_ERRORS = (SettingsError, ExecutorError)
 POLL_S = 0.05
 
 
-def start_problems(settings: NodeSettings, *more_steps: Callable[[NodeSettings], object]) -> list[str]:
+def start_problems(settings: NodeSettings, *steps: Callable[[NodeSettings], object]) -> list[str]:
     """Return a message for each problem. `settings` must already have been validated.
 
-    `more_steps` are the caller's own checks, such as loading the API tokens. Each raises `SettingsError` on failure.
+    `steps` are the caller's own checks, such as loading the API tokens. Each raises `SettingsError` on failure.
     """
-    problems = [problem for step in (_check_peers, *more_steps) for problem in _failure_of(partial(step, settings))]
+    problems = [problem for step in steps for problem in _failure_of(partial(step, settings))]
     return [*problems, *_handler_problems(settings)]
 
 
@@ -42,16 +41,6 @@ def _failure_of(step: Callable[[], object]) -> list[str]:
     except START_ERRORS as error:
         return [str(error)]
     return []
-
-
-def _check_peers(settings: NodeSettings) -> None:
-    """Raise `SettingsError` if nodes would communicate beyond loopback without TLS or `--insecure`."""
-    if settings.tls_dir is None and not settings.insecure:
-        for address in (settings.listen, *settings.peers, settings.bound(settings.listen)):
-            if not is_loopback(address):
-                raise SettingsError(
-                    f"{address} is not a loopback address: give --tls-dir (see `quorate certs`), or --insecure"
-                )
 
 
 def _handler_problems(settings: NodeSettings) -> Iterator[str]:

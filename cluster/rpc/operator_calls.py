@@ -140,8 +140,8 @@ _TABLE = (
     _member_change("AddMember", "add_member"),
     _member_change("RemoveMember", "remove_member"),
     OperatorCall("FinishUpgrade", "finish_upgrade", None, "excluded", is_list=True, is_change=True),
-    # This report that a node has stopped needs no token, because the receiving node verifies it.
-    OperatorCall("SessionEnded", "session_ended", role=Role.ANYONE, check=_member),
+    # This report that a node has stopped needs only the lowest role, because the receiving node verifies it.
+    OperatorCall("SessionEnded", "session_ended", role=Role.READ, check=_member),
     OperatorCall("Machine", "machine", MachineView, attempt_s=SCAN_S, role=Role.READ),
     OperatorCall("LedgerFiles", "ledger_files", LedgerFiles),
     OperatorCall("LedgerChunk", "ledger_chunk", LedgerChunk, attempt_s=SCAN_S),

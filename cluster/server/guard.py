@@ -17,7 +17,7 @@ from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
 from quorate.executor import ExecutorError
-from quorate.executor.internal_api import ReloadedFile, RenewedCredentials, is_loopback
+from quorate.executor.internal_api import ReloadedFile, RenewedCredentials
 
 SCHEME = "Bearer "
 METHOD_PREFIX = "/quorate.v1.Quorate/"
@@ -53,7 +53,7 @@ class Guard:
 
     `credentials` is for gRPC and `context` for the submit port, a separate TCP port for faster submits. Both are None
     without TLS. `callers` has the name, role and token of each entry in the token file, and follows the file's
-    changes. If it is empty, every client that can connect has full access.
+    changes. If it is empty, every client that can connect has full access, and with TLS, connecting takes a certificate.
     """
 
     credentials: grpc.ServerCredentials | None = None
@@ -67,12 +67,6 @@ class Guard:
         if settings.api_tokens is not None:
             parse = partial(read_callers, where=str(settings.api_tokens))
             callers = _FileCallers(ReloadedFile(settings.api_tokens, parse, SettingsError))
-        if not is_loopback(settings.bound(settings.api)) and not settings.api_tls:
-            _log.warning(
-                "api_is_open api=%s: %s; see --api-tls and --api-tokens",
-                settings.api,
-                "tokens are sent unencrypted" if callers else "anyone who can connect has full access",
-            )
         credentials, context = _credentials(settings, with_tokens=bool(callers))
         return cls(credentials=credentials, context=context, callers=callers)
 
@@ -96,10 +90,9 @@ class Guard:
 
     def refusal(self, call: str, token: str) -> Refusal | None:
         """Return the status code and message that refuse the call, or None if `token` ("" for none) permits it."""
-        needed = needed_role(call)
-        if needed is Role.ANYONE or not self.callers:
+        if not self.callers:
             return None
-        caller = caller_of(token, self.callers)
+        needed, caller = needed_role(call), caller_of(token, self.callers)
         if caller is None:
             return grpc.StatusCode.UNAUTHENTICATED, _unauthenticated_message(token)
         if caller.role < needed:
@@ -152,9 +145,9 @@ def _credentials(
 
     Without tokens, clients must present a certificate from the cluster's authority.
     """
-    if not settings.api_tls or settings.tls_dir is None:
+    if settings.api_tls_dir is None:
         return None, None
-    files = TlsFiles.of_node(settings.tls_dir, settings.listen)
+    files = TlsFiles.of_node(settings.api_tls_dir, settings.listen)
     needs_client_certificate = not with_tokens
     try:
         credentials = RenewedCredentials(
@@ -162,4 +155,4 @@ def _credentials(
         ).credentials()
         return credentials, ReloadingTlsContext(files, needs_client_certificate=needs_client_certificate)
     except ExecutorError as error:
-        raise SettingsError(f"--api-tls: {error}") from None
+        raise SettingsError(f"--tls-dir: {error}; create the files with `quorate certs`") from None

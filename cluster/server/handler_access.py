@@ -18,6 +18,7 @@ from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import TlsFiles
+from quorate.executor.internal_api import is_loopback
 
 CALLER = "handlers"
 LOOPBACK_OF = {"0.0.0.0": "127.0.0.1", "[::]": "127.0.0.1"}  # `[::]` accepts IPv4 too, and a pod may lack ::1
@@ -29,9 +30,9 @@ def admit_handlers(settings: NodeSettings, guard: Guard) -> tuple[Guard, LocalNo
     if guard.callers:
         access = replace(access, token=secrets.token_hex(32))
         guard = guard.admitting(Caller(CALLER, Role.SUBMIT, access.token))
-    if settings.api_tls and settings.tls_dir is not None:
+    if settings.api_tls_dir is not None:
         # The paths are absolute, because a handler may change the working directory.
-        files = TlsFiles.of_node(settings.tls_dir.absolute(), settings.listen)
+        files = TlsFiles.of_node(settings.api_tls_dir.absolute(), settings.listen)
         # Handlers authenticate with the token if there is one, and otherwise with the node's certificate.
         certificate = "" if access.token else str(files.certificate)
         access = replace(access, ca=str(files.ca), certificate=certificate, server_name=_certified_name(settings))
@@ -45,6 +46,7 @@ def _address(settings: NodeSettings) -> str:
 
 
 def _certified_name(settings: NodeSettings) -> str:
-    """Return the name by which other clients verify this node."""
+    """Return the name by which other clients verify this node, or its Raft host if the API has no public name."""
     host = settings.api.rpartition(":")[0]
-    return (settings.listen.rpartition(":")[0] if host in LOOPBACK_OF else host).strip("[]")
+    has_no_name = host in LOOPBACK_OF or is_loopback(settings.api)
+    return (settings.listen.rpartition(":")[0] if has_no_name else host).strip("[]")

@@ -27,7 +27,10 @@ RESULT_TTL_S = 86_400.0  # a result that is not fetched within a day is rarely f
 QUEUES_NEED_APP = "--celery-queues needs --celery-app: name the application, as in `celery -A`"
 YEAR_S = 366 * 86_400.0
 # The switches that the previous release had, and why they are gone. A node that is given one refuses to start.
-REMOVED_SWITCHES = {"strict_takeover": "a takeover now always needs --take-over-topics or `quorate ledger restore`"}
+REMOVED_SWITCHES = {
+    "api_tls": "--tls-dir now turns on TLS for every port, unless --insecure is given",
+    "strict_takeover": "a takeover now always needs --take-over-topics or `quorate ledger restore`",
+}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -175,16 +178,17 @@ class NodeSettings:
     tls_dir: Path | None = option(
         None,
         "Directory with this node's TLS certificates: the files of `quorate certs`, or ca.crt, tls.crt and tls.key. "
-        "Enables mutual TLS between nodes.",
+        "Every port then uses TLS, and callers need a token or, without --api-tokens, a client certificate.",
     )
-    api_tls: bool = option(False, "Serve the API over TLS, using the certificates in --tls-dir.")
     api_tokens: Path | None = option(
         None,
         "File of tokens for API authentication. Each line is ROLE NAME TOKEN, where ROLE is read, submit, worker or "
         "operate. Changes need no restart.",
     )
     insecure: bool = option(
-        False, "Allow connections between nodes, and from remote workers, without TLS on addresses other than loopback."
+        False,
+        "Allow addresses other than loopback without TLS. With --tls-dir, turn off TLS on the API, submit and web "
+        "ports. Without --api-tokens, anyone who can connect then has full access.",
     )
     entry_points: tuple[str, ...] = option(
         (), "Comma-separated names of `quorate.handlers` entry points to load from installed packages."
@@ -272,6 +276,14 @@ class NodeSettings:
         return bound, self.submit_port
 
     @property
+    def api_tls_dir(self) -> Path | None:
+        """The certificates' directory for the API, submit and web ports, or `None` if those do not use TLS.
+
+        For internal use.
+        """
+        return None if self.insecure else self.tls_dir
+
+    @property
     def kafka_access(self) -> KafkaAccess:
         """The Kafka addresses and client properties. Read this from the result of `checked`."""
         return KafkaAccess.with_properties(self.kafka, self.kafka_properties)
@@ -295,7 +307,6 @@ class NodeSettings:
                 self.workers_token_file is not None and self.workers_listen is None,
                 "--workers-token-file needs --workers-listen: without it no worker can connect",
             ),
-            (self.api_tls and self.tls_dir is None, "--api-tls needs --tls-dir, with the certificate of this node"),
             (
                 "/" in self.web_proxy_host or "," in self.web_proxy_host,
                 f"--web-proxy-host is {self.web_proxy_host!r}: give one host name, such as ops.example.com",
@@ -305,7 +316,6 @@ class NodeSettings:
                 self.join and not set(self.peers) - {self.listen},
                 "--join needs --peers: give the addresses of nodes in the cluster to join",
             ),
-            (self.insecure and self.tls_dir is not None, "--insecure and --tls-dir were both given: use one"),
             (self.celery_queues and not self.celery_app, QUEUES_NEED_APP),
             (
                 self.plugin_key is not None and self.plugins is None,

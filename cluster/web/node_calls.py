@@ -48,8 +48,7 @@ class NodeCalls:
 
     def __init__(self, settings: NodeSettings, local_node: NodeApi) -> None:
         self._local_node = local_node
-        files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
-        self._tls_files = files
+        self._tls_files = TlsFiles.of_node(settings.api_tls_dir, settings.listen) if settings.api_tls_dir else None
         self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
         # By token: a client, and the addresses with which it was created.
         self._clients: dict[str, tuple[Sequence[str], AsyncClient]] = {}

@@ -2,8 +2,8 @@
 
 If tokens are configured, every request needs one, and the token's role determines what the request may do.
 
-Without tokens, anyone may read. Changes are allowed only if the server listens on a loopback address and the request
-did not come through a proxy.
+Without tokens, anyone whom `web_server.py` lets through may read. Changes are allowed only if the server listens on a
+loopback address and the request did not come through a proxy.
 
 Another website can make the user's browser send requests to this server, so there are two more checks:
 

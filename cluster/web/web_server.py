@@ -1,8 +1,8 @@
 """The HTTP server of `--probes`: a thread whose event loop serves an ASGI application.
 
-With `--api-tls` it serves HTTPS. Few orchestrators handle certificates, so the same port also answers the health probes
-over plain HTTP. Peers on loopback, such as `kubectl port-forward`, may use plain HTTP for everything. The first byte of a
-connection identifies the protocol.
+With certificates it serves HTTPS. Few orchestrators handle certificates, so the same port also answers the health probes
+over plain HTTP. If the application asks for tokens, peers on loopback, such as `kubectl port-forward`, may use plain HTTP
+for everything. The first byte of a connection identifies the protocol.
 """
 
 from __future__ import annotations
@@ -37,15 +37,24 @@ _log = logging.getLogger(__name__)
 class WebServer:
     """Serves `app` at `address` from `start` until `stop`, over TLS if certificate `files` are given.
 
-    `on_shutdown` is called in the event loop at shutdown, to end open streams.
+    `on_shutdown` is called in the event loop at shutdown, to end open streams. With `files` and
+    `needs_certificate`, a peer without a client certificate gets only the health probes.
     """
 
-    def __init__(self, address: str, app: ASGIApp, files: TlsFiles | None, on_shutdown: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        address: str,
+        app: ASGIApp,
+        files: TlsFiles | None,
+        on_shutdown: Callable[[], None],
+        *,
+        needs_certificate: bool = False,
+    ) -> None:
         self._address = address
         self._on_shutdown = on_shutdown
-        self._certificate = None if files is None else ReloadingTlsContext(files)
+        self._certificate = files and ReloadingTlsContext(files, needs_client_certificate=needs_certificate)
         config = uvicorn.Config(
-            app if files is None else _PlainProbes(app),
+            app if files is None else _PlainProbes(app, needs_certificate=needs_certificate),
             loop="asyncio",
             http=_Connection,
             ws="none",
@@ -146,23 +155,21 @@ async def _first_byte(connection: socket.socket) -> bytes:
 
 
 class _PlainProbes:
-    """Middleware that refuses plain HTTP from other machines for everything except the probes."""
+    """Middleware that refuses plain HTTP except for the probes, and on loopback unless it `needs_certificate`."""
 
-    def __init__(self, app: ASGIApp) -> None:
+    def __init__(self, app: ASGIApp, *, needs_certificate: bool = False) -> None:
         self._app = app
+        self._needs_certificate = needs_certificate
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if (
-            scope["type"] == "http"
-            and scope["scheme"] == "http"
-            and scope["path"] not in PROBES
-            and not _is_local(scope)
-        ):
-            why = f"use https: plain HTTP is served only on loopback, and for {' and '.join(PROBES)}\n"
-            refusal = PlainTextResponse(why, 403)
-            await refusal(scope, receive, send)
-            return
-        await self._app(scope, receive, send)
+        app = self._app
+        if scope["type"] == "http" and scope["scheme"] == "http" and scope["path"] not in PROBES:
+            if self._needs_certificate:
+                app = PlainTextResponse("use https with a client certificate, or give the node --api-tokens\n", 403)
+            elif not _is_local(scope):
+                why = f"use https: plain HTTP is served only on loopback, and for {' and '.join(PROBES)}\n"
+                app = PlainTextResponse(why, 403)
+        await app(scope, receive, send)
 
 
 def _is_local(scope: Scope) -> bool:

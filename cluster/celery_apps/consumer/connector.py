@@ -52,7 +52,7 @@ class Session(logging.Handler):
         self._unsent = queue.SimpleQueue[links.FromConnector]()  # Celery may not read for a long time
         self._is_leaving = threading.Event()
         addresses, access = api_access("", "", "", "")
-        nodes = NodeList(",".join(addresses), access or Access(), insecure=True, spread=False)  # as for publishing
+        nodes = NodeList(",".join(addresses), access or Access(), insecure=True, spread=False)  # api_access checks
         nodes.shuffle()
         new_executor = partial(self._new_executor, celery_pid)
         self._worker = Worker(start.name, nodes, access or Access(), new_executor, awaits_upgrade=True)

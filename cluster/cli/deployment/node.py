@@ -28,6 +28,7 @@ from quorate.cluster.cli.log_setup import log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_either
+from quorate.cluster.client.api_access import INSECURE_VARIABLE
 from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
@@ -117,6 +118,7 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     from quorate.cluster.node.monitoring.diagnosis import Finding, diagnose
     from quorate.cluster.node.monitoring.machine import inspect_machine
     from quorate.cluster.node.start_check import start_problems
+    from quorate.cluster.server.exposure import require_protection
     from quorate.cluster.server.guard import Guard
     from quorate.consensus import CertificateError, TlsFiles, certificate_end
     from quorate.executor.internal_api import CHECK_VARIABLE
@@ -131,9 +133,8 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     # A handler module may create a `Client()` on import.
     os.environ.update(LocalNodeAccess(api=settings.api).variables())
     os.environ[CHECK_VARIABLE] = "1"
-    problems = [
-        Finding(is_wrong=True, about=settings.name, sentence=problem) for problem in start_problems(settings, Guard.of)
-    ]
+    sentences = start_problems(settings, require_protection, Guard.of)
+    problems = [Finding(is_wrong=True, about=settings.name, sentence=sentence) for sentence in sentences]
     machine = inspect_machine(
         settings, nodes=len({settings.listen, *settings.peers}), certificate_ends=certificate_expiry
     )
@@ -173,12 +174,16 @@ def _serve(
     from quorate.cluster.node.core_affinity import CoreAffinity
     from quorate.cluster.node.node import Node
     from quorate.cluster.server.api_server import ApiServer
+    from quorate.cluster.server.exposure import require_protection
     from quorate.cluster.server.guard import Guard
     from quorate.cluster.server.handler_access import admit_handlers
     from quorate.consensus import CertificateError, ConsensusError, Refused
 
     add_cwd_to_path()
     log_to_stderr(LogForm(settings.log))
+    require_protection(settings)
+    if settings.insecure:  # for the clients of the web UI, the handlers and the last will
+        os.environ[INSECURE_VARIABLE] = "1"
     WATCHDOG.is_enabled = True
     try:
         for warning in misspelling_warnings(os.environ):
@@ -290,7 +295,8 @@ def _web_server(settings: NodeSettings, timings: Timings, running: Node, guard: 
     from quorate.executor.internal_api import is_loopback
 
     is_local = is_loopback(settings.probes)
-    if not guard.callers and (settings.web_proxy_host or not is_local):
+    files = TlsFiles.of_node(settings.api_tls_dir, settings.listen) if settings.api_tls_dir else None
+    if files is None and not guard.callers and (settings.web_proxy_host or not is_local):
         logging.getLogger(__name__).warning(
             "page_is_open probes=%s: the web UI has no authentication, so anyone who can reach it can read task "
             "data; set --api-tokens",
@@ -298,5 +304,4 @@ def _web_server(settings: NodeSettings, timings: Timings, running: Node, guard: 
         )
     access = PageAccess(guard.callers, is_local=is_local, proxy_host=settings.web_proxy_host)
     app = WebApp(settings, running, access, timings)
-    files = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
-    return WebServer(settings.probes, app.app, files, app.close)
+    return WebServer(settings.probes, app.app, files, app.close, needs_certificate=not guard.callers)

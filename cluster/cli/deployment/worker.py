@@ -82,7 +82,7 @@ class WorkerSettings:
         None, "This worker's certificate, as created by `quorate certs worker`.", env="QUORATE_WORKERS_CERTIFICATE"
     )
     key: Path | None = option(None, "The private key for --certificate.", env="QUORATE_WORKERS_KEY")
-    insecure: bool = option(False, "Allow sending the token unencrypted, to a node that has no certificates.", env=None)
+    insecure: bool = option(False, "Allow sending the token unencrypted, to a node that runs with --insecure.")
 
 
 @with_options_of(WorkerSettings)
@@ -158,10 +158,12 @@ def _workers_access(settings: WorkerSettings) -> Access:
 
 def _api_access(settings: WorkerSettings) -> Access:
     """Return a client's credentials, overridden by the options. Handlers inherit them through the environment."""
-    from quorate.cluster.client.api_access import api_access
+    from quorate.cluster.client.api_access import INSECURE_VARIABLE, api_access
     from quorate.executor.rpc import Access
 
     os.environ["QUORATE_API"] = settings.api
+    if settings.insecure:
+        os.environ[INSECURE_VARIABLE] = "1"
     files = {"TOKEN_FILE": settings.token_file, "CA": settings.ca, "CERTIFICATE": settings.certificate}
     os.environ.update({f"QUORATE_{name}": str(path.absolute()) for name, path in files.items() if path is not None})
     if settings.token_file is not None:

@@ -12,33 +12,37 @@ import sys
 from collections.abc import Sequence
 
 from quorate.cluster.node.members.node_news import decode_news
+from quorate.cluster.values.settings import NodeSettings
 from quorate.consensus import KeyService, TlsFiles
 from quorate.executor import Executor
 
 
 class LastWill:
-    """Keeps the fork server's command up to date. `files` are the TLS files, if the other nodes' API uses TLS."""
+    """Keeps the fork server's command up to date."""
 
-    def __init__(self, node: str, ledger: KeyService, executor: Executor, files: TlsFiles | None) -> None:
-        self._node = node
+    def __init__(self, settings: NodeSettings, ledger: KeyService, executor: Executor) -> None:
+        self._settings = settings
         self._ledger = ledger
         self._executor = executor
-        self._files = files
         self._sent: tuple[str, ...] = ()
 
     def renew(self) -> None:
         """Update the command if the session or the other nodes have changed. One thread calls this periodically."""
         session, _ = self._ledger.lease()
         peers = [decode_news(status).api for _, status in self._ledger.peer_status().values()]
-        argv = command(self._node, session, sorted(api for api in peers if api), self._files) if session else ()
+        argv = command(self._settings, session, sorted(api for api in peers if api)) if session else ()
         if argv != self._sent:
             self._sent = argv
             self._executor.last_will(argv)
 
 
-def command(node: str, session: int, addresses: Sequence[str], files: TlsFiles | None) -> tuple[str, ...]:
+def command(settings: NodeSettings, session: int, addresses: Sequence[str]) -> tuple[str, ...]:
     """Return the command line that reports this node's death, or an empty tuple if there is no node to notify."""
     if not addresses:
         return ()
-    argv = (sys.executable, "-m", "quorate.cluster.client.last_will", node, str(session), ",".join(addresses))
-    return argv if files is None else (*argv, str(files.ca), str(files.certificate))
+    program = sys.executable, "-m", "quorate.cluster.client.last_will"
+    argv = (*program, settings.listen, str(session), ",".join(addresses), str(settings.api_tokens or ""))
+    if settings.api_tls_dir is None:
+        return argv
+    files = TlsFiles.of_node(settings.api_tls_dir, settings.listen)
+    return (*argv, str(files.ca), str(files.certificate))

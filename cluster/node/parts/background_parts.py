@@ -18,14 +18,12 @@ from quorate.cluster.node.parts.running_parts import RunningParts
 from quorate.cluster.node.topics.lost_dependencies import LostDependencies
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.values.log.topics import dead_topic
-from quorate.consensus import TlsFiles
 
 
 class BackgroundParts:
     def __init__(self, local: LocalParts, kafka: KafkaParts, running: RunningParts, api: ApiParts) -> None:
         settings, ledger, executor, limits = local.settings, local.ledger, local.executor, local.limits
         components, watch, is_confirmed = api.components, kafka.watch, kafka.ownership.is_confirmed
-        tls = TlsFiles.of_node(settings.tls_dir, settings.listen) if settings.api_tls and settings.tls_dir else None
         settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
             settings.kafka_access,
             dead_topic(settings.prefix),
@@ -50,7 +48,7 @@ class BackgroundParts:
             components.history.store,
             lambda: local.handlers.set_disabled(limits.state().paused_names(Kind.SOURCE)),
             # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
-            *(() if settings.workers_listen else [LastWill(settings.listen, ledger, executor, tls).renew]),
+            *(() if settings.workers_listen else [LastWill(settings, ledger, executor).renew]),
             VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
             OrderKeeper(ledger, local.orders).propose,  # cleans up the table of ordered tasks
             lambda: self.purged_delays.start_if_needed() if is_confirmed.is_set() else None,

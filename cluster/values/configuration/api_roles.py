@@ -16,9 +16,8 @@ TOKEN_CHARS_MIN = 16
 
 
 class Role(IntEnum):
-    """What a token permits. `ANYONE` marks calls that need no token."""
+    """What a token permits."""
 
-    ANYONE = 0
     READ = 1
     SUBMIT = 2
     WORKER = 3
@@ -47,7 +46,7 @@ def read_callers(text: str, where: str) -> tuple[Caller, ...]:
         words = line.split()
         if not words or words[0].startswith("#"):
             continue
-        roles = {role.name.lower(): role for role in Role if role is not Role.ANYONE}
+        roles = {role.name.lower(): role for role in Role}
         if len(words) != 3 or words[0].lower() not in roles:
             raise SettingsError(
                 f"{where}, line {number}: expected ROLE NAME TOKEN, with {', '.join(roles)} as the role"

@@ -50,6 +50,7 @@ class Year:
         options = [*self.kafka, "--tls-dir", str(self.tls), "--peers", founder or listen]
         options += ["--join"] if founder else []
         node = VersionedNode(self._folder / next(self._names), self._released, listen, api, options)
+        node.todays_options = ["--insecure"]  # keeps the API open, as it is in the release
         self.nodes.append(node)
         node.start(version)
         return node

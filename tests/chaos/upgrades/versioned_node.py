@@ -79,6 +79,7 @@ class VersionedNode:
         if "--workers-listen" not in options:
             self._arguments += ["--handlers", "rolling", "--workers", "1"]
         self._arguments += options
+        self.todays_options: Sequence[str] = ()
         self._process: subprocess.Popen[bytes] | Command | None = None
 
     @property
@@ -86,7 +87,7 @@ class VersionedNode:
         return self._process is not None
 
     def start(self, version: str = "today", options: Sequence[str] = ()) -> None:
-        words = [*self._arguments, *options]
+        words = [*self._arguments, *options, *(self.todays_options if version == "today" else ())]
         self._process = start_command(version, self._released, words, self._log, self._handlers)
 
     def refusal(self) -> str:

@@ -17,6 +17,7 @@ import httpx
 import pytest
 
 from quorate import AsyncClient, Client, Refused, TaskState, Unavailable
+from quorate.cluster.client import last_will
 from quorate.cluster.local.free_ports import free_ports
 from quorate.consensus import make_authority, make_node_certificate
 from quorate.consensus.transport.authority import make_worker_certificate
@@ -39,10 +40,12 @@ class Guarded(NamedTuple):
     page: str
     folder: Path
 
-    def browser(self, token: str = "") -> httpx.Client:
+    def browser(self, token: str = "", certificate: Path | None = None) -> httpx.Client:
         """Return an HTTP client such as a browser or a metrics scraper would use."""
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         trusted = ssl.create_default_context(cafile=self.ca)
+        if certificate is not None:
+            trusted.load_cert_chain(certificate, certificate.with_suffix(".key"))
         return httpx.Client(base_url=f"https://{self.page}", verify=trusted, headers=headers, timeout=10)
 
     @property
@@ -61,7 +64,7 @@ def node(kafka: str, topic_prefix: str, tmp_path: Path, request: pytest.FixtureR
     make_node_certificate(tmp_path, listen)
     words = ["--listen", listen, "--api", api, "--data-dir", str(tmp_path / "data"), "--kafka", kafka]
     words += ["--prefix", topic_prefix, "--handlers", HANDLERS, "--tls-dir", str(tmp_path)]
-    words += ["--api-tls", "--probes", page]
+    words += ["--probes", page]
     if not getattr(request, "param", None):
         (tmp_path / "tokens").write_text(TOKENS)
         words += ["--api-tokens", str(tmp_path / "tokens")]
@@ -70,7 +73,7 @@ def node(kafka: str, topic_prefix: str, tmp_path: Path, request: pytest.FixtureR
         until(lambda: " serves " in log.read_text() or started.poll() is not None, "the node has started")
         assert started.poll() is None, log.read_text()
         guarded = Guarded(api, page, tmp_path)
-        with guarded.browser() as probe:  # a node serves before it is elected
+        with httpx.Client(base_url=f"http://{page}") as probe:  # a node serves before it is elected
             until(lambda: probe.get("/readyz").status_code == 200, "the node is ready")
         yield guarded
         started.terminate()
@@ -97,8 +100,10 @@ def test_token_roles_authorize_api_calls(node: Guarded) -> None:
             viewer.submit("works", str(effects))
     with node.client() as nobody, pytest.raises(Refused, match="requires a token: set QUORATE_TOKEN"):
         nobody.status(key)
-    with node.client() as last_will:
-        last_will.session_ended("127.0.0.1:1", 99)  # needs no token: the node verifies this report in another way
+    with node.client() as nobody, pytest.raises(Refused, match="requires a token"):
+        nobody.session_ended("127.0.0.1:1", 99)
+    files = [str(node.folder / "tokens"), str(node.ca), ""]
+    assert last_will.main(["127.0.0.1:1", "99", node.api, *files]) == 0
     with node.client("wrong-0123456789abcdef") as liar, pytest.raises(Refused, match="does not know the token"):
         liar.status(key)
     with Client(node.api, token=SHOP, timeout_s=2) as plain, pytest.raises(Unavailable):
@@ -144,8 +149,12 @@ def test_without_tokens_a_client_certificate_authenticates(node: Guarded) -> Non
         assert [client.submit(name, 21).result(WITHIN_S) for name in ("parent", "async_parent")] == [42, 42]
     with node.client(timeout_s=2) as nobody, pytest.raises(Unavailable):
         nobody.status(1)
-    with node.browser() as local:
-        assert local.get("/list/limits").json()["paused"] == []
+    with node.browser(certificate=made.certificate) as known:
+        assert known.get("/list/limits").json()["paused"] == []
+    with node.browser() as nobody, pytest.raises((httpx.TransportError, ssl.SSLError)):
+        nobody.get("/list/limits")
+    for path in ("/list/limits", "/metrics", "/api/v1/tasks/1"):
+        assert httpx.get(f"http://{node.page}{path}").status_code == 403
 
 
 @pytest.mark.parametrize("node", ["", "certificates"], ids=["token", "certificate"], indirect=True)

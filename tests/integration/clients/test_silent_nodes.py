@@ -173,7 +173,7 @@ def tls_node(tmp_path_factory):
     folder = tmp_path_factory.mktemp("certs")
     make_authority(folder), make_node_certificate(folder, "n1:7000"), make_authority(folder / "other")
     (address,) = free_addresses(1)
-    settings = NodeSettings(listen="n1:7000", api=address, data_dir=folder, tls_dir=folder, api_tls=True)
+    settings = NodeSettings(listen="n1:7000", api=address, data_dir=folder, tls_dir=folder)
     server = ApiServer(None, address, guard=Guard.of(settings))
     server.start()
     yield address, folder

@@ -123,7 +123,7 @@ class Machines:
         options = (
             f"--listen {name}:7000 --api {name}:7001 --peers {','.join(f'{voter}:7000' for voter in VOTERS)} "
             f"--bind 0.0.0.0 --name {name} --data-dir {name} --kafka {GATEWAY}:9092 --handlers shop --workers 1 "
-            "--tls-dir certs --api-tls --api-tokens tokens"
+            "--tls-dir certs --api-tokens tokens"
         )
         environment = {key: value for key, value in os.environ.items() if not key.startswith("QUORATE_")}
         with (self._folder / f"{name}.log").open("a") as log:

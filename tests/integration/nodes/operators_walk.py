@@ -99,7 +99,7 @@ def nodes(kafka: str, topic_prefix: str, tmp_path: Path, other_host: tuple[str, 
             "--probes",
             probes,
         ]
-        words += ["--tls-dir", str(tmp_path), "--api-tls", "--api-tokens", str(tmp_path / "tokens"), "--grace-s", "60"]
+        words += ["--tls-dir", str(tmp_path), "--api-tokens", str(tmp_path / "tokens"), "--grace-s", "60"]
         words += ["--data-dir", str(tmp_path / f"n{number}"), "--kafka", kafka, "--prefix", topic_prefix]
         words += ["--handlers", "tests.integration.nodes.stopped_handlers", "--workers", "1"]
         started.append(Served(words, api, probes, tmp_path / f"n{number}.log"))

@@ -42,7 +42,7 @@ class Nodes:
             "--workers",
             "1",
         ]
-        words += ["--tls-dir", str(self.folder / "tls"), *options]
+        words += ["--tls-dir", str(self.folder / "tls"), "--insecure", *options]  # TLS only between the nodes
         self.running[listen] = commands.Command("node", *words, log=self.folder / f"{name}.log")
 
     def await_ready(self, *listens: str) -> None:

@@ -65,7 +65,6 @@ def test_live_updates_are_not_held_back_by_the_proxy(node: WebNode, tmp_path: Pa
 
 def test_the_proxy_reaches_a_node_that_has_the_shipped_settings(tmp_path: Path) -> None:
     shipped = tomllib.loads((DOCS.parent / "examples/deploy/node.toml").read_text())
-    assert shipped["api_tls"]
     certificates, (address,) = tmp_path / "certs", free_addresses(1)
     make_authority(certificates)
     make_node_certificate(certificates, shipped["listen"])

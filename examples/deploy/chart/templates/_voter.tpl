@@ -44,7 +44,6 @@ container:
     - {{ printf "--kafka=%s" (join "," .Values.kafka.brokers) | quote }}
     - --prefix={{ .Values.kafka.prefix | default (printf "$(VOTERS_NAMESPACE).%s" (include "quorate.name" .)) }}
     - --tls-dir=/etc/quorate/tls
-    - --api-tls
     - --api-tokens=/etc/quorate/tokens/tokens
     - --workers-token-file=/etc/quorate/tokens/workers
     - --grace-s={{ int .Values.graceSeconds }}

@@ -45,7 +45,7 @@ NODE = ["node", "--listen", "h:1", "--kafka", "h:2", "--handlers", "m", "--data-
         ([*NODE, "--result-ttl-s", "0"], "--result-ttl-s"),
         ([*NODE, "--join"], "--peers"),
         ([*NODE, "--join", "--peers", "h:1"], "--peers"),
-        ([*NODE, "--insecure", "--tls-dir", "d"], "--tls-dir"),
+        ([*NODE, "--probes", "0.0.0.0:7010"], "--tls-dir certs --api-tokens tokens"),
         ([*NODE, "--check", "--tls-dir", "d"], "create these files with `quorate certs`"),
         (["member", "list"], "QUORATE_API"),
     ],

@@ -93,7 +93,7 @@ def test_quorate_certs_keeps_its_own_file_names_which_take_precedence(tmp_path: 
 @pytest.mark.parametrize("trusted", [["middle"], ["root"], ["other", "middle"]], ids="+".join)
 def test_the_api_and_the_submit_port_accept_the_certificate_from_both_sides(tmp_path: Path, trusted: list[str]) -> None:
     files, (port, submit_port) = secret(tmp_path, [WILDCARD], trusted), free_ports(2)
-    guard = Guard.of(NodeSettings(listen=NODE, api=f"{HOST}:7001", data_dir=tmp_path, tls_dir=tmp_path, api_tls=True))
+    guard = Guard.of(NodeSettings(listen=NODE, api=f"{HOST}:7001", data_dir=tmp_path, tls_dir=tmp_path))
     server = ApiServer(object(), f"127.0.0.1:{port}", guard=guard, submits_at=(f"127.0.0.1:{submit_port}", 0))  # type: ignore[arg-type]
     server.start()
 

@@ -15,7 +15,7 @@ from quorate.cluster.server.handler_access import admit_handlers
 from quorate.cluster.values.configuration.api_roles import Caller, Role
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
 
-TLS = {"api_tls": True, "tls_dir": Path("certs")}
+TLS = {"tls_dir": Path("certs")}
 
 
 def settings(**more: Any) -> NodeSettings:
@@ -30,6 +30,8 @@ def settings(**more: Any) -> NodeSettings:
         ({"bind": "7001=[::]:17001"}, "127.0.0.1:17001", ""),
         ({"bind": "0.0.0.0", "api": "n1.shop:7001", **TLS}, "127.0.0.1:7001", "n1.shop"),
         ({"api": "0.0.0.0:7001", **TLS}, "127.0.0.1:7001", "n1"),
+        ({"api": "127.0.0.1:7001", **TLS}, "127.0.0.1:7001", "n1"),
+        ({"insecure": True, **TLS}, "n1:7001", ""),
     ],
 )
 def test_the_address_is_one_that_the_node_can_be_reached_and_verified_at(
