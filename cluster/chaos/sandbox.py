@@ -34,6 +34,7 @@ from quorate.cluster.values.views import NodeView, WorkerView
 
 LEADER_WITHIN_S = 3.0  # short, so that a cluster without a leader does not delay a fault for long
 WORKER_WITHIN_S = 10.0  # the node may have just started
+TASKS_END_S = 60.0  # without a grace period, a restart counts as failed if the running tasks take longer
 SHUTDOWN_S = 20.0  # time for a node to shut down, in addition to its grace period
 # How long to wait for a node to catch up with the ledger, or to exit because it cannot write to it. This is generous,
 # because on a busy machine the other nodes may still be starting.
@@ -65,7 +66,7 @@ class Sandbox:
         network: Network,
         machines: SimulatedMachines,
         orders: Orders,
-        grace_s: float,
+        grace_s: float | None,
         stray_environment: Mapping[str, str] = {},
     ) -> None:
         self._cluster = cluster
@@ -73,7 +74,7 @@ class Sandbox:
         self.network = network
         self.machines = machines
         self.orders = orders
-        self._grace_s = grace_s
+        self._grace_s = TASKS_END_S if grace_s is None else grace_s
         self.is_aborted = threading.Event()
         self.directory = cluster.directory
         self.stray_environment = stray_environment

@@ -52,7 +52,8 @@ def load_user_settings(file: Path) -> tuple[NodeSettings, list[str]]:
 
 def environment_of(settings: NodeSettings) -> dict[str, str]:
     """Return the environment variables that pass the used settings to a node."""
-    return {f"QUORATE_{name.upper()}": str(getattr(settings, name)) for name in USED_SETTINGS}
+    values = {name: getattr(settings, name) for name in USED_SETTINGS}
+    return {f"QUORATE_{name.upper()}": str(value) for name, value in values.items() if value is not None}
 
 
 def load_user_handler(module: str, name: str) -> Handler:

@@ -25,6 +25,7 @@ from quorate.cluster.local.cluster_file import (
     NodeState,
     description_of,
     is_running,
+    last_log_line,
     locked,
     log_of,
     node_named,
@@ -47,7 +48,10 @@ from quorate.executor.internal_api import needs_linux
 __all__ = ["LocalCluster", "LocalClusterError"]
 
 READY_S = 60.0
-STOP_S = 15.0  # longer than the 10 s that a node allows for its own graceful shutdown
+GRACE_S = 5.0
+STOP_S = 10.0  # after the second signal, which leaves tasks five seconds for cleaning up
+SIGNALS_APART_S = 1.0  # a node takes signals that are closer together for one
+REPORT_EVERY_S = 5.0
 
 
 class LocalCluster:
@@ -225,10 +229,13 @@ class LocalCluster:
         """
         return description_of(read_state(self.directory))
 
-    def down(self) -> list[str]:
+    def down(self, grace_s: float = GRACE_S, waiting: Callable[[str], None] = lambda _: None) -> list[str]:
         """Stop the workers, the nodes, and then the broker if the cluster has its own. All data is kept.
 
-        A node or worker that has not shut down after 15 seconds is killed.
+        Args:
+            grace_s: Seconds to wait for running tasks, or `math.inf`. The default suits the end of a test. After this
+                time, or a `KeyboardInterrupt`, the tasks are interrupted. Ten seconds later, the process is killed.
+            waiting: Called every few seconds during that wait, with a message for each process that is still running.
 
         Returns:
             The names of the workers and nodes that were running, followed by `"kafka"` if the broker was stopped.
@@ -240,7 +247,7 @@ class LocalCluster:
         with locked(self.directory):
             state = read_state(self.directory)
             # The workers go first, because they need a node to record their last outcomes.
-            stopped = [*_stop(state["worker_programs"]), *_stop(state["nodes"])]
+            stopped = [name for kind in ("worker_programs", "nodes") for name in _stop(state[kind], grace_s, waiting)]
             for child in self._children:  # a child that exited by itself may still be ending its threads
                 with suppress(subprocess.TimeoutExpired):
                     child.wait(5)
@@ -251,11 +258,15 @@ class LocalCluster:
                 stopped.append("kafka")
             return stopped
 
-    def restart_workers(self, timeout_s: float = READY_S) -> list[str]:
+    def restart_workers(
+        self, timeout_s: float = READY_S, grace_s: float = GRACE_S, waiting: Callable[[str], None] = lambda _: None
+    ) -> list[str]:
         """Stop the workers gracefully and start them again, so that they run the current code.
 
         Args:
             timeout_s: Seconds to wait for the new workers.
+            grace_s: Seconds to wait for running tasks, as in `down`.
+            waiting: Receives messages during that wait, as in `down`.
 
         Returns:
             The names of the workers.
@@ -267,7 +278,7 @@ class LocalCluster:
         """
         with locked(self.directory):
             state = read_state(self.directory)
-            _stop(state["worker_programs"])
+            _stop(state["worker_programs"], grace_s, waiting)
             self._reap()
             self._start_workers(state, time.monotonic() + timeout_s)
             return [worker["name"] for worker in state["worker_programs"]]
@@ -418,13 +429,21 @@ class LocalCluster:
             raise
 
 
-def _stop(programs: Sequence[NodeState]) -> list[str]:
+def _stop(programs: Sequence[NodeState], grace_s: float, waiting: Callable[[str], None]) -> list[str]:
     """Stop these nodes or workers with their child processes, and return the names of those that were running."""
     running = list(filter(is_running, programs))
     processes = list(filter(None, map(process_of, running)))
     children = [child for process in processes for child in children_of(process)]
     for process in processes:
         send_signal(process, signal.SIGTERM)
+    ends_s = time.monotonic() + max(grace_s, SIGNALS_APART_S)
+    with suppress(KeyboardInterrupt):
+        while processes and (left_s := ends_s - time.monotonic()) > 0:
+            processes = await_exits(processes, min(left_s, REPORT_EVERY_S))
+            for program in filter(is_running, running):
+                waiting(f"waiting for {program['name']}: {last_log_line(program)}")
+    for process in processes:
+        send_signal(process, signal.SIGTERM)  # the second signal interrupts the tasks
     left = [*await_exits(processes, STOP_S), *children]
     for process in left:
         send_signal(process, signal.SIGKILL)

@@ -7,6 +7,7 @@ and operators are in `api/`. If a part's thread dies, `failed` is set and `failu
 from __future__ import annotations
 
 import logging
+import math
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -187,13 +188,22 @@ class Node(NodeApi):
         except (SettingsError, Unavailable) as error:
             _log.warning("no_history_of_tasks topic=%s why=%s", topic, error)
 
-    def stop(self, grace_s: float = 10.0, *, after_tasks: Callable[[], None] = lambda: None) -> None:
+    def stop(
+        self,
+        grace_s: float = math.inf,
+        *,
+        interrupt_when: Callable[[], bool] = lambda: False,
+        after_tasks: Callable[[], None] = lambda: None,
+    ) -> None:
         """Shut the node down gracefully. Further calls do nothing.
 
         The node starts no more tasks, hands its partitions over to the other nodes, and lets running tasks finish.
 
         Args:
-            grace_s: Seconds that running tasks get to finish or clean up, as for `Executor.stop`.
+            grace_s: Seconds that running tasks get to finish or clean up, as for `Executor.stop`. By default there is
+                no limit.
+            interrupt_when: Called several times a second during the wait. Once it returns true, the running tasks are
+                interrupted, and get at most five seconds for cleaning up.
             after_tasks: Called when no task is running any more. Until it returns, the node still accepts submits and
                 queries, so stop any server that the tasks use here.
         """
@@ -207,7 +217,7 @@ class Node(NodeApi):
             parts.stop_dispatching()
         local.handlers.stop()
         if parts is not None:
-            self._finish_tasks(parts, grace_s)
+            self._finish_tasks(parts, grace_s, interrupt_when)
         local.is_closing.set()
         try:
             after_tasks()
@@ -216,13 +226,13 @@ class Node(NodeApi):
                 parts.stop(MARKS_WITHIN_S)
             local.ledger.stop()
 
-    def _finish_tasks(self, parts: Parts, grace_s: float) -> None:
+    def _finish_tasks(self, parts: Parts, grace_s: float, interrupt_when: Callable[[], bool]) -> None:
         local = self._local
         local.labels.stop()
         # Stopping the executor blocks while tasks finish, so the partitions are handed over from another thread.
         handover_timer = threading.Timer(HANDOVER_DELAY_S, parts.hand_over)
         handover_timer.start()
-        local.executor.stop(grace_s)
+        local.executor.stop(grace_s, interrupt_when=interrupt_when)
         handover_timer.cancel()
         if local.ledger.lease()[0]:  # with a session of its own, this process has outwaited its predecessor's
             self._remote_leases.clear()

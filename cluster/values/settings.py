@@ -26,6 +26,7 @@ from quorate.executor.internal_api import LogForm, UnreadableFile, read_text_fil
 RESULT_TTL_S = 86_400.0  # a result that is not fetched within a day is rarely fetched at all
 QUEUES_NEED_APP = "--celery-queues needs --celery-app: name the application, as in `celery -A`"
 YEAR_S = 366 * 86_400.0
+GRACE_MAX_S = 86_400.0
 # The switches that the previous release had, and why they are gone. A node that is given one refuses to start.
 REMOVED_SWITCHES = {
     "api_tls": "--tls-dir now turns on TLS for every port, unless --insecure is given",
@@ -200,11 +201,10 @@ class NodeSettings:
     no_rollback: bool = option(
         False, "Keep reloaded handlers even if their first runs fail, instead of rolling back. For development."
     )
-    grace_s: float = option(
-        10.0,
-        "Graceful shutdown period: how long running tasks may continue after SIGTERM. With --celery-app, the default is "
-        "one day.",
-        between=(0.0, 86_400.0),
+    grace_s: float | None = option(
+        None,
+        "How long running tasks may continue after SIGTERM. Default: until they finish, or a second signal arrives.",
+        between=(0.0, GRACE_MAX_S),
     )
     log: str = option(
         LogForm.TEXT.value,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Protocol
 
 from quorate.executor import (
@@ -34,7 +34,7 @@ class WorkerExecutor(Protocol):
 
     def start(self, timeout_s: float) -> None: ...
 
-    def stop(self, grace_s: float) -> None: ...
+    def stop(self, grace_s: float, *, interrupt_when: Callable[[], bool]) -> None: ...
 
     def tell(self, labels: Sequence[Label]) -> None: ...
 

@@ -108,12 +108,12 @@ class Worker:
         self._beats.start()
         self._connecting.start()
 
-    def stop(self, grace_s: float) -> None:
-        """Take no more tasks, give the running ones `grace_s` to finish, report them and close the session."""
+    def stop(self, grace_s: float, *, interrupt_when: Callable[[], bool] = lambda: False) -> None:
+        """Take no more tasks, wait for the running ones as `Executor.stop` does, report them and close the session."""
         with self._changed:
             self._is_stopping = True
             self._session.send(protocol.Leaving())
-        self._executor.stop(grace_s)
+        self._executor.stop(grace_s, interrupt_when=interrupt_when)
         with self._changed:
             self._has_stopped_executor = True
             self._changed.notify_all()

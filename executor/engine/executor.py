@@ -31,6 +31,7 @@ from typing import TYPE_CHECKING, Any, Self
 from quorate.executor.engine.callbacks import Callbacks
 from quorate.executor.engine.control_calls import ControlCalls
 from quorate.executor.engine.intake import Intake
+from quorate.executor.engine.owner_commands import CLEANUP_S_MAX, STOP_POLL_S
 from quorate.executor.engine.owner_thread import OwnerThread
 from quorate.executor.engine.report_calls import ReportCalls
 from quorate.executor.engine.submitted_runs import SubmittedRuns
@@ -223,7 +224,7 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
             self._stop(0.0)
             raise HandlerLoadError(f"the executor cannot start: {reason}")
 
-    def stop(self, grace_s: float = 5.0) -> None:
+    def stop(self, grace_s: float = 5.0, *, interrupt_when: Callable[[], bool] = lambda: False) -> None:
         """Shut down gracefully. The executor cannot be started again.
 
         Tasks that have not started end as `Status.RETURNED`. The call returns within about `grace_s` plus 10 seconds.
@@ -232,20 +233,30 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         Args:
             grace_s: Seconds until the processes of running tasks are killed. The last third of this time, at most five
                 seconds, is for cleaning up: it starts with a `ShutdownInterrupt` in each handler that is still running.
+                With `math.inf`, the call waits until the tasks have finished.
+            interrupt_when: Called several times a second during the wait. Once it returns true, the running tasks are
+                interrupted, and get at most five seconds for cleaning up.
         """
         self._is_stop_requested = True
         with contextlib.suppress(ExecutorStopped):  # ends a `start` in another thread, which holds the lock
             self._intake.post(partial(self._owner.commands.stop, grace_s))
         with self._start_lock:
             self._is_started = True  # prevents a later start
-        self._stop(grace_s)
+        self._stop(grace_s, interrupt_when)
 
-    def _stop(self, grace_s: float) -> None:
+    def _stop(self, grace_s: float, interrupt_when: Callable[[], bool] = lambda: False) -> None:
         with contextlib.suppress(ExecutorStopped):
             self._intake.post(partial(self._owner.commands.stop, grace_s))
-        if self._owner.thread.is_alive() and self._owner.thread is not threading.current_thread():
-            lease_s = 0.0 if self._remote_workers is None else self._remote_workers.return_s  # a lease's maximum
-            self._owner.thread.join(grace_s + lease_s + STOP_MARGIN_S)
+        thread, ends_s, has_interrupted = self._owner.thread, time.monotonic() + grace_s, False
+        lease_s = 0.0 if self._remote_workers is None else self._remote_workers.return_s  # a lease's maximum
+        while thread.is_alive() and thread is not threading.current_thread():
+            if (now := time.monotonic()) >= ends_s + lease_s + STOP_MARGIN_S:
+                break
+            if interrupt_when() and not has_interrupted:
+                ends_s, has_interrupted = min(ends_s, now + CLEANUP_S_MAX), True
+                with contextlib.suppress(ExecutorStopped):
+                    self._intake.post(self._owner.commands.end_grace)
+            thread.join(STOP_POLL_S)
         while self._listeners:
             self._listeners.pop().stop()
 

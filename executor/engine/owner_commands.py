@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import logging
 import math
+import sys
 import time
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
@@ -31,6 +32,8 @@ from quorate.executor.values.task import Lane, Status, Task
 
 STOPPED = KillReason(why=WHY_STOPPED)
 CLEANUP_S_MAX = 5.0  # as after a timeout
+STOP_POLL_S = 0.1  # how often a shutdown asks whether to interrupt the tasks
+REPORT_EVERY_S = 10.0  # how often a shutdown logs the tasks that it waits for
 
 log = logging.getLogger(__name__)
 
@@ -38,6 +41,16 @@ log = logging.getLogger(__name__)
 def cleanup_s(grace_s: float) -> float:
     """Return how long before the end of a grace period the running tasks are interrupted."""
     return min(CLEANUP_S_MAX, grace_s / 3)
+
+
+def log_wait(grace_s: float, running: Sequence[RunningTask]) -> None:
+    """Log the tasks that a shutdown waits for, if there are any. The one that has run longest comes first."""
+    if running:
+        counts = Counter(task.handler for task in running).most_common()
+        names, oldest = ", ".join(f"{count} {handler}" for handler, count in counts), running[0]
+        log.info(
+            "stop_waits grace_s=%g for=%s oldest_key=%d running_s=%.0f", grace_s, names, oldest.key, oldest.running_s
+        )
 
 
 class OwnerCommands:
@@ -55,19 +68,18 @@ class OwnerCommands:
         self._supervisor = supervisor
         self._handlers = handlers
         self.grace_ends_at_s: float | None = None
-        self._interrupt_at_s = math.inf
+        self._grace_s = self._interrupt_at_s = self._report_at_s = math.inf
+        self._has_interrupted = False
 
     def stop(self, grace_s: float) -> None:
         """Start a graceful shutdown. Running tasks may finish within `grace_s`, and all others are returned."""
         if self.grace_ends_at_s is not None:
             return
         now = time.monotonic()
-        self.grace_ends_at_s = now + grace_s
+        self._grace_s, self.grace_ends_at_s = grace_s, now + grace_s
         self._interrupt_at_s = self.grace_ends_at_s - cleanup_s(grace_s) if grace_s else math.inf
         self._outcomes.stop()
-        if running := Counter(task.handler for task, _ in self._running()):
-            names = ", ".join(f"{count} {handler}" for handler, count in running.most_common())
-            log.info("stop_waits grace_s=%g for=%s", grace_s, names)
+        self._report_wait(now)
         for runner in self._supervisor.runners.values():
             if not runner.is_ready:
                 runner.kill(STOPPED)
@@ -77,10 +89,26 @@ class OwnerCommands:
             runner.announce_shutdown(unfinished_numbers, self.grace_ends_at_s)
             runner.drain(now)  # it exits after finishing the others
 
+    def end_grace(self) -> None:
+        """Shorten a shutdown, so that its running tasks are interrupted now and have only the time for cleaning up."""
+        if self.grace_ends_at_s is None:
+            return
+        now = time.monotonic()
+        self._interrupt_at_s, self.grace_ends_at_s = now, min(self.grace_ends_at_s, now + CLEANUP_S_MAX)
+        for runner in self._supervisor.runners.values():
+            runner.announce_shutdown((), self.grace_ends_at_s)
+        self.tick(now)
+
+    def _report_wait(self, now: float) -> None:
+        self._report_at_s = now + REPORT_EVERY_S
+        log_wait(self._grace_s, self.longest(sys.maxsize))
+
     def tick(self, now: float) -> None:
-        """Interrupt the tasks that are still running when only their time for cleaning up is left."""
-        if now >= self._interrupt_at_s:
-            self._interrupt_at_s = math.inf
+        """During a shutdown, log the running tasks, and interrupt them when only their time for cleaning up is left."""
+        if now >= self._report_at_s:
+            self._report_wait(now)
+        if now >= self._interrupt_at_s and not self._has_interrupted:
+            self._has_interrupted = True
             for runner in self._supervisor.runners.values():
                 self._interrupt_for_shutdown(runner, self._scheduler.numbers(runner.number))
 

@@ -14,18 +14,20 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import os
 import random
+import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Self, assert_never
 
 import grpc
 
 from quorate.backoff import Backoff
 from quorate.executor.engine.executor import Executor
-from quorate.executor.engine.owner_commands import cleanup_s
+from quorate.executor.engine.owner_commands import CLEANUP_S_MAX, REPORT_EVERY_S, STOP_POLL_S, cleanup_s, log_wait
 from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadError
 from quorate.executor.handlers.source import Source
 from quorate.executor.rpc import workers_pb2 as pb
@@ -157,12 +159,14 @@ class RemoteWorker:
         if self._nodes.spreads:
             threading.Thread(target=self._rebalance, name="rebalance", daemon=True).start()
 
-    def stop(self, grace_s: float = 10.0) -> None:
+    def stop(self, grace_s: float = math.inf, *, interrupt_when: Callable[[], bool] = lambda: False) -> None:
         """Shut down gracefully. The worker accepts no more tasks, and the node reassigns those that do not finish.
 
         Args:
             grace_s: Seconds that running tasks get to finish and be reported. They are interrupted in time to clean up,
-                as by `Executor.stop`.
+                as by `Executor.stop`. By default there is no limit.
+            interrupt_when: Called several times a second during the wait. Once it returns true, the running tasks are
+                interrupted, and get at most five seconds for cleaning up.
         """
         ends_s = time.monotonic() + grace_s
         with self._changed:
@@ -170,20 +174,34 @@ class RemoteWorker:
             self._session.leave()
             self._changed.notify_all()
         self._announce_shutdown(interrupt=False)
-        self._await_reports(grace_s - cleanup_s(grace_s))
+        if not self._await_tasks(grace_s, interrupt_when):
+            ends_s = min(ends_s, time.monotonic() + CLEANUP_S_MAX)
         self._announce_shutdown(interrupt=True)
-        self._await_reports(ends_s - time.monotonic())
+        self._await_reports(min(ends_s - time.monotonic(), CLEANUP_S_MAX))
         with self._changed:
             self._is_closed = True
             if self._call is not None:
                 self._call.cancel()
-        self._executor.stop(max(0.0, ends_s - time.monotonic()) if self._thread.ident is not None else 0.0)
+        left_s = max(0.0, ends_s - time.monotonic()) if self._thread.ident is not None else 0.0
+        self._executor.stop(left_s, interrupt_when=interrupt_when)
         self._stopped.set()  # its thread may still be waiting for a silent node
 
-    def _await_reports(self, timeout_s: float) -> None:
+    def _await_tasks(self, grace_s: float, interrupt_when: Callable[[], bool]) -> bool:
+        """Wait until the tasks are reported or must be interrupted, and return whether none is left."""
+        report_at_s = now = time.monotonic()
+        interrupt_at_s = now + grace_s - cleanup_s(grace_s)
+        while now < interrupt_at_s and not interrupt_when() and not self._await_reports(STOP_POLL_S):
+            if (now := time.monotonic()) >= report_at_s:
+                report_at_s = now + REPORT_EVERY_S
+                with contextlib.suppress(ExecutorError):
+                    log_wait(grace_s, self._executor.longest(sys.maxsize))
+        with self._changed:
+            return not self._session.has_tasks
+
+    def _await_reports(self, timeout_s: float) -> bool:
         """Wait until the worker has left its node, or has nothing that it could still report to one."""
         with self._changed:
-            self._changed.wait_for(
+            return self._changed.wait_for(
                 lambda: self._stopped.is_set() or not (self._session.is_accepted or self._session.has_tasks), timeout_s
             )
 

@@ -183,7 +183,7 @@ class CeleryExecutor:
         with self._changed:
             return self._held.declarations()
 
-    def stop(self, grace_s: float) -> None:
+    def stop(self, grace_s: float, *, interrupt_when: Callable[[], bool]) -> None:
         """Wait until every delivery has ended. Celery decides how long its shutdown takes."""
         with self._changed:
             self._changed.wait_for(lambda: not self._held.by_tag)

@@ -12,7 +12,7 @@ from quorate.cluster.chaos.injection.plan import Target
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.values.errors import Unavailable
 
-EXIT_S = 40.0  # a worker's default grace period, and time to close its session
+EXIT_S = 40.0  # time for a worker to finish its tasks and close its session
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,24 +12,24 @@ import logging
 import os
 import signal
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from types import FrameType
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.cluster.cli.deployment.celery_shutdown import CeleryShutdown
+from quorate.cluster.cli.deployment.shutdown import Shutdown
 from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_either
 from quorate.cluster.client.api_access import INSECURE_VARIABLE
-from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.environment import misspelling_warnings
 from quorate.cluster.values.configuration.kafka_properties import overlaid, properties_of_environment
 from quorate.cluster.values.configuration.local_node_access import LocalNodeAccess
@@ -51,7 +51,7 @@ class _StoppedEarly(BaseException):
 
 POLL_S = 0.5  # between two checks of the threads; signals and failures are noticed immediately
 THREAD_START_POLLS = 10  # counted instead of timed, so that a suspended process does not exit when it resumes
-# A shutdown that outlasts the grace period by this much is aborted. The docs advise orchestrators to allow 15 s.
+# A shutdown is aborted if it takes this long before or after its wait for the running tasks.
 SHUTDOWN_MARGIN_S = 60.0
 EXIT_DELAY_S = 5.0  # time for interpreter shutdown after everything is closed
 
@@ -108,7 +108,7 @@ def node(
         if check:
             _check(settings, json_output=json_output)
         else:
-            shutdown = CeleryShutdown(context, settings.celery_app, settings.grace_s)
+            shutdown = Shutdown(settings.grace_s, settings.celery_app)
             _run(settings, context.obj or DEFAULT_TIMINGS, shutdown, json_output=json_output)
 
 
@@ -141,34 +141,28 @@ def _check(settings: NodeSettings, *, json_output: bool) -> None:
     print_findings([*problems, *diagnose((), [machine], datetime.now(UTC))], [machine], json_output=json_output)
 
 
-def _run(settings: NodeSettings, timings: Timings, shutdown: CeleryShutdown, *, json_output: bool) -> None:
+def _run(settings: NodeSettings, timings: Timings, shutdown: Shutdown, *, json_output: bool) -> None:
     """Install the signal handlers and serve. The first signal during startup interrupts it with `_StoppedEarly`."""
-    stop, is_started = StopFlag(), threading.Event()
+    is_started = threading.Event()
 
     def on_signal(signum: int, frame: FrameType | None) -> None:
-        if not is_started.is_set() and not stop.is_set:
-            stop.set()
+        is_early = not is_started.is_set() and not shutdown.stop.is_set
+        shutdown.on_signal()
+        if is_early:
             raise _StoppedEarly
-        stop.set()
 
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, on_signal)
     try:
-        _serve(settings, timings, shutdown, stop, is_started, json_output=json_output)
+        _serve(settings, timings, shutdown, is_started, json_output=json_output)
     except _StoppedEarly:
         logging.getLogger(__name__).info("node_stopped_while_it_started")
 
 
 def _serve(
-    settings: NodeSettings,
-    timings: Timings,
-    shutdown: CeleryShutdown,
-    stop: StopFlag,
-    is_started: threading.Event,
-    *,
-    json_output: bool,
+    settings: NodeSettings, timings: Timings, shutdown: Shutdown, is_started: threading.Event, *, json_output: bool
 ) -> None:
-    """Start the node and its servers, set `is_started`, and shut down when `stop` is set or the node fails."""
+    """Start the node and its servers, set `is_started`, and shut down after a signal or a failure."""
     # Imported late so that other commands start faster without the Kafka and Raft libraries.
     from quorate.cluster.kafka.access.consumer_watchdog import WATCHDOG
     from quorate.cluster.node.core_affinity import CoreAffinity
@@ -179,6 +173,7 @@ def _serve(
     from quorate.cluster.server.handler_access import admit_handlers
     from quorate.consensus import CertificateError, ConsensusError, Refused
 
+    stop = shutdown.stop
     add_cwd_to_path()
     log_to_stderr(LogForm(settings.log))
     require_protection(settings)
@@ -236,9 +231,17 @@ def _serve(
         raise error_exit(f"node {settings.name} did not start: {error}", EXIT_FAILED) from None
     finally:
         is_requested = stop.is_set and is_started.is_set() and not running.failed.is_set()
-        grace_s = shutdown.start() if is_requested else settings.grace_s
-        with _shutdown_watchdog(within_s=grace_s + SHUTDOWN_MARGIN_S):
-            running.stop(grace_s, after_tasks=lambda: server.stop(1.0))  # running tasks may use the API
+        with _shutdown_watchdog(within_s=SHUTDOWN_MARGIN_S) as postpone:
+
+            def interrupt_when() -> bool:
+                postpone()
+                return shutdown.is_repeated()
+
+            running.stop(
+                shutdown.start(is_requested=is_requested),
+                interrupt_when=interrupt_when,
+                after_tasks=lambda: server.stop(1.0),  # running tasks may use the API
+            )
             if web is not None:
                 web.stop()
             _force_exit_soon(0 if stop.is_set and not running.failed.is_set() else EXIT_FAILED)
@@ -261,15 +264,18 @@ def _check_thread_starts(before: dict[threading.Thread, int]) -> dict[threading.
 
 
 @contextmanager
-def _shutdown_watchdog(*, within_s: float) -> Iterator[None]:
+def _shutdown_watchdog(*, within_s: float) -> Iterator[Callable[[], object]]:
     """Terminate the process if the enclosed shutdown fails or takes longer than `within_s`.
+
+    The function that is yielded starts that time again.
 
     A graceful shutdown can hang when memory or threads are exhausted, and a supervisor would never replace such a
     process. The kernel's timer works even then: its SIGALRM ends the process.
     """
-    signal.setitimer(signal.ITIMER_REAL, within_s)
+    postpone = partial(signal.setitimer, signal.ITIMER_REAL, within_s)
+    postpone()
     try:
-        yield
+        yield postpone
     except Exception:
         try:
             logging.getLogger(__name__).exception(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import signal
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from functools import partial
@@ -13,17 +14,16 @@ from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 import typer
 
-from quorate.cluster.cli.deployment.celery_shutdown import GRACE_MAX_S, CeleryShutdown
+from quorate.cluster.cli.deployment.shutdown import Shutdown
 from quorate.cluster.cli.derived_options import with_options_of
 from quorate.cluster.cli.log_setup import LogOption, log_to_stderr
 from quorate.cluster.cli.module_path import add_cwd_to_path
 from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
-from quorate.cluster.stop_flag import StopFlag
 from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
 from quorate.cluster.values.definition import help_of, option
 from quorate.cluster.values.errors import SettingsError
-from quorate.cluster.values.settings import QUEUES_NEED_APP, NodeSettings
+from quorate.cluster.values.settings import GRACE_MAX_S, QUEUES_NEED_APP, NodeSettings
 from quorate.cluster.values.timings import GATHER_GAP_S
 from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
@@ -41,7 +41,7 @@ class _Program(Protocol):
 
     def start(self) -> None: ...
 
-    def stop(self, grace_s: float) -> None: ...
+    def stop(self, grace_s: float, *, interrupt_when: Callable[[], bool]) -> None: ...
 
     def wait(self, timeout_s: float) -> bool:
         """Return whether the worker has ended, or raise the error that has ended it."""
@@ -66,7 +66,7 @@ class WorkerSettings:
         "Megabytes of memory that all its processes should use together. It starts fewer tasks as it approaches this. "
         "Default: the limit of its control group or machine.",
     )
-    grace_s: float = option(10.0, help_of(NodeSettings, "grace_s"))
+    grace_s: float | None = option(None, help_of(NodeSettings, "grace_s"))
     probes: str = option("", "HOST:PORT of the HTTP server for the /livez and /readyz health checks. Default: none.")
     name: str | None = option(None, "Name of this worker in logs and commands. Default: host name and process ID.")
     token_file: Path | None = option(
@@ -88,7 +88,6 @@ class WorkerSettings:
 @with_options_of(WorkerSettings)
 def worker(
     settings: WorkerSettings,
-    context: typer.Context,
     worker_memory_mb: Annotated[
         int | None,
         typer.Option(envvar="QUORATE_WORKER_MEMORY_MB", min=32, help=help_of(NodeSettings, "worker_memory_mb")),
@@ -96,11 +95,11 @@ def worker(
     log: LogOption = LogForm.TEXT,
 ) -> None:
     """Run a worker that executes Python handlers for a cluster, until SIGTERM or Ctrl-C."""
-    if settings.grace_s > GRACE_MAX_S:
+    if settings.grace_s is not None and settings.grace_s > GRACE_MAX_S:
         raise error_exit(f"--grace-s is {settings.grace_s:g}: use 0 to {GRACE_MAX_S:g} seconds", EXIT_REFUSED)
-    stop = StopFlag()
+    shutdown = Shutdown(settings.grace_s, settings.celery_app)
     for signum in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(signum, stop.set)
+        signal.signal(signum, shutdown.on_signal)
     add_cwd_to_path()
     log_to_stderr(log)
     if settings.celery_queues and not settings.celery_app:
@@ -110,16 +109,15 @@ def worker(
         raise error_exit("no handlers: name modules with --handlers, or give --celery-app", EXIT_REFUSED)
     if not (settings.node or settings.api):
         raise error_exit("no cluster given: use --api HOST:PORT, or set QUORATE_API", EXIT_REFUSED)
-    shutdown = CeleryShutdown(context, settings.celery_app, settings.grace_s)
     try:
-        _serve(settings, stop, shutdown, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
+        _serve(settings, shutdown, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
     except HandlerLoadError as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     except (ExecutorError, SettingsError) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
 
 
-def _serve(settings: WorkerSettings, stop: StopFlag, shutdown: CeleryShutdown, **options: Any) -> None:
+def _serve(settings: WorkerSettings, shutdown: Shutdown, **options: Any) -> None:
     """Run a worker with a session, or a remote worker if its nodes are too old. `options` are the executor's."""
     # Other commands start faster without these imports.
     from quorate.cluster.server.probes import serving_probes
@@ -137,14 +135,14 @@ def _serve(settings: WorkerSettings, stop: StopFlag, shutdown: CeleryShutdown, *
     current: _Program = Worker(name, nodes, access, new_executor, awaits_upgrade=not settings.node)
     with serving_probes(settings.probes, lambda: current.why_not_ready()):
         try:
-            _run(current, settings, stop, shutdown)
+            _run(current, settings, shutdown)
         except SessionsUnsupported as error:
             from quorate.executor.rpc import RemoteWorker
 
             _log.warning("%s; working without a session until this worker restarts", error)
             connection: dict[str, Any] = {"access": access, "insecure": settings.insecure, "spread": settings.spread}
             current = RemoteWorker(settings.node, (), name=name, **connection, **options)
-            _run(current, settings, stop, shutdown, is_announced=True)
+            _run(current, settings, shutdown, is_announced=True)
 
 
 def _workers_access(settings: WorkerSettings) -> Access:
@@ -174,10 +172,9 @@ def _api_access(settings: WorkerSettings) -> Access:
     return access or Access()
 
 
-def _run(
-    program: _Program, settings: WorkerSettings, stop: StopFlag, shutdown: CeleryShutdown, *, is_announced: bool = False
-) -> None:
-    """Run the worker until `stop` is set. It starts in another thread, so that a signal also ends slow imports."""
+def _run(program: _Program, settings: WorkerSettings, shutdown: Shutdown, *, is_announced: bool = False) -> None:
+    """Run the worker until a signal arrives. It starts in another thread, so that a signal also ends slow imports."""
+    stop = shutdown.stop
     with ThreadPoolExecutor(1, thread_name_prefix="start") as thread:
         start = thread.submit(program.start)
         try:
@@ -190,4 +187,5 @@ def _run(
             while not stop.wait(POLL_S) and not program.wait(0.0):
                 pass
         finally:
-            program.stop(shutdown.start() if stop.is_set and start.done() else settings.grace_s)
+            grace_s = shutdown.start(is_requested=stop.is_set and start.done())
+            program.stop(grace_s, interrupt_when=shutdown.is_repeated)

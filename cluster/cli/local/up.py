@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import shlex
 from contextlib import suppress
@@ -11,6 +12,7 @@ from typing import Annotated, Any
 
 import typer
 
+from quorate.cluster.cli.local.down import report_wait
 from quorate.cluster.cli.local.reloading import reload_everywhere, require_live, summary
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, error_exit, reporting_errors
 from quorate.cluster.cli.terminal import echo, print_json
@@ -207,7 +209,8 @@ def _reload(client: Client) -> None:
 def _restart_workers(cluster: LocalCluster) -> None:
     """Restart the workers, and print the outcome instead of raising."""
     try:
-        echo(f"the new code is live on {', '.join(cluster.restart_workers(RELOAD_S))}", err=True)
+        names = cluster.restart_workers(RELOAD_S, math.inf, report_wait)
+        echo(f"the new code is live on {', '.join(names)}", err=True)
     except QuorateError as error:
         echo(f"quorate: {error}", err=True)
     finally:

@@ -10,8 +10,9 @@ kafka:
   secrets: [] # names of Secrets, each mounted in the voters at /etc/quorate/kafka/NAME
   properties: {} # client properties, such as sasl.password.file: /etc/quorate/kafka/NAME/password
 
-# How long running tasks may continue when the worker or voter that runs them stops.
-graceSeconds: 60
+# How long running tasks may continue when the worker or voter that runs them stops. Kubernetes requires a limit. A pod
+# stops as soon as its tasks have finished.
+graceSeconds: 3600
 resultTtlSeconds: 86400
 
 voters:

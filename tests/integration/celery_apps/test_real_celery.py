@@ -109,7 +109,7 @@ def test_sentry_receives_exceptions_and_a_log_file_receives_info_lines(cluster, 
     assert capfd.readouterr().err.count(f"alias={logged.id} adding 3 and 4") == 1
 
 
-@pytest.mark.parametrize(("variables", "grace_s"), [({}, 86_400), ({"QUORATE_GRACE_S": "600"}, 600)])
+@pytest.mark.parametrize(("variables", "grace_s"), [({}, "inf"), ({"QUORATE_GRACE_S": "600"}, 600)])
 def test_a_shutdown_is_signaled_first_and_waits_for_running_tasks(cluster, store, capfd, variables, grace_s):
     name = f"leaving-{grace_s}"
     result = store.held.apply_async([name], queue=name)

@@ -101,7 +101,7 @@ def test_a_group_can_run_celery_worker_with_the_voters_as_its_broker():
     assert secrets_of(pod) == ({"ca.crt", "worker"}, set())
     data, roles = tokens_of(resources)
     assert roles[data["worker"]] is Role.WORKER
-    assert pod["terminationGracePeriodSeconds"] == 75
+    assert pod["terminationGracePeriodSeconds"] == 3615
 
 
 def test_the_probes_of_celery_worker_ping_only_their_own_pod(tmp_path):
@@ -163,10 +163,10 @@ def test_releases_share_neither_topics_nor_cluster_scoped_names():
 
 
 def test_pods_have_time_for_a_graceful_shutdown():
-    resources = render(EXAMPLE, "--set", "graceSeconds=3600")
+    resources = render(EXAMPLE, "--set", "graceSeconds=120")
     for name, margin_s in ((("StatefulSet", "quorate"), 25), (("Deployment", "quorate-workers-shop"), 15)):
-        assert options_of(resources[name])["--grace-s"] == "3600"
-        assert pod_of(resources[name])["terminationGracePeriodSeconds"] == 3600 + margin_s
+        assert options_of(resources[name])["--grace-s"] == "120"
+        assert pod_of(resources[name])["terminationGracePeriodSeconds"] == 120 + margin_s
 
 
 def test_the_example_has_the_images_user_and_a_memory_limit_that_protects_the_container():

@@ -108,6 +108,27 @@ def test_shutdown_fails_readiness_and_logs_tasks_that_exceed_the_grace_period(
     assert "abandoned: attempt 1: its node was stopped, and the grace period expired" in log.read_text()
 
 
+@pytest.mark.parametrize("handlers_on", ["voters", "workers"])
+def test_a_shutdown_waits_for_running_tasks_until_a_second_signal(tmp_path, clusters, handlers_on):
+    cluster = clusters.start(1, ("tests.integration.nodes.stopped_handlers",), handlers_on=handlers_on)
+    [node], began = cluster.nodes, tmp_path / "began"
+    task = cluster.client.options(guarantee="at-most-once").submit("long", str(began), str(tmp_path / "ended"), 600.0)
+    until(began.exists, "it runs")
+    process = psutil.Process(cluster.workers[0].pid if cluster.workers else node["pid"])
+    log = cluster.directory / "worker.log" if cluster.workers else Path(node["data_dir"], "node.log")
+    process.terminate()
+    report = f"stop_waits grace_s=inf for=1 long oldest_key={task.key} "
+    until(lambda: log.read_text().count(report) >= 2, "it still reports the task as running")
+    if cluster.workers:
+        process.terminate()
+        assert cluster.workers[0].wait(WITHIN_S) == 0
+    else:
+        messages = []
+        cluster.down(0.0, messages.append)
+        assert messages[0].startswith("waiting for node1: ")
+        assert "abandoned: attempt 1: its node was stopped" in log.read_text()
+
+
 def test_a_node_that_lost_its_quorum_reports_why_it_is_not_ready(clusters):
     cluster = clusters.start(2)
     staying, leaving = cluster.nodes

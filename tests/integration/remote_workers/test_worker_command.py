@@ -92,6 +92,18 @@ def test_a_task_can_finish_only_within_the_grace_period(
         assert worker.wait(WAIT_S) == 0
 
 
+def test_a_worker_logs_what_it_waits_for_until_a_second_signal(harness, tmp_path, capfd) -> None:
+    (tmp_path / "import").touch()
+    with running_worker(tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}") as worker:
+        until(lambda: "work" in harness.executor.handlers, "the worker did not connect")
+        seq = harness.offer("work")
+        until_exists(tmp_path / "started")
+        worker.terminate()
+        until(lambda: "stop_waits grace_s=inf for=1 work" in capfd.readouterr().err, "it says what it waits for")
+        until(lambda: worker.terminate() or worker.poll() is not None, "a further signal ends the wait")
+        assert harness.outcome(seq).status is Status.LOST
+
+
 @pytest.mark.parametrize("options", [(), ("--preload",)])
 def test_sigterm_ends_an_import_that_hangs(tmp_path: Path, silent_node: str, options: tuple[str, ...]) -> None:
     with running_worker(tmp_path, silent_node, "--grace-s", "1h", *options) as worker:
