@@ -46,6 +46,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.http_connection import Connections, NoHttpResponse
 from quorate.executor.handlers.registry import RegisteredHandler
+from quorate.executor.handlers.source import AUTHORIZATION_PREFIX
 from quorate.executor.retries import AFTER_MAX_S, Retry
 from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
 
@@ -55,7 +56,6 @@ BODY_BYTES_MAX = PAYLOAD_BYTES_MAX
 _RETRY_AFTER_STATUSES = frozenset({409, 425, 429, 503})
 _TRANSIENT_STATUSES = frozenset({408, 409, 425, 429})
 _OPTIONS = {"timeout_s": float, "max_running": int}
-_AUTHORIZATION_PREFIX = "QUORATE_HTTP_AUTHORIZATION_"
 
 
 class ServiceFailed(Exception):
@@ -91,7 +91,7 @@ def load_services(parts: Sequence[str]) -> Mapping[str, RegisteredHandler]:
 
 def _authorization_variable(service: str) -> str:
     """Return the name of the environment variable with a service's authorization."""
-    return _AUTHORIZATION_PREFIX + re.sub(r"\W", "_", service).upper()
+    return AUTHORIZATION_PREFIX + re.sub(r"\W", "_", service).upper()
 
 
 def _read_options(text: str) -> dict[str, Any]:

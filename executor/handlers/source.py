@@ -33,6 +33,7 @@ from quorate.executor.values.task import Form
 PATH = "path"
 VARIABLE = "variable"  # likewise repeatable: a NAME=VALUE for the environment in which the modules are imported
 PRELOAD = ("preload", "")  # an option with its value
+AUTHORIZATION_PREFIX = "QUORATE_HTTP_AUTHORIZATION_"  # of the variables with the credentials of HTTP services
 
 
 class Kind(StrEnum):

@@ -17,7 +17,7 @@ from quorate.executor.handlers.check_option import load_check
 from quorate.executor.handlers.hooks import load_hooks
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
-from quorate.executor.handlers.source import PATH, VARIABLE, Kind, Source
+from quorate.executor.handlers.source import AUTHORIZATION_PREFIX, PATH, VARIABLE, Kind, Source
 from quorate.executor.running.worker_process.stale_bytecode import discard_stale_bytecode
 
 
@@ -26,6 +26,9 @@ def load(source: Source) -> Mapping[str, RegisteredHandler]:
 
     Each loader that needs extra libraries is imported only for its kind of source.
     """
+    if source.kind is not Kind.HTTP:  # other handlers and their programs must not inherit the services' credentials
+        for name in [name for name in os.environ if name.startswith(AUTHORIZATION_PREFIX)]:
+            del os.environ[name]
     match source.kind:
         case Kind.PYTHON:
             return _load_modules(source)
