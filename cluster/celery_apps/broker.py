@@ -29,7 +29,7 @@ class Broker:
     ca: str
     certificate: str
     timeout_s: float
-    is_zero_highest: bool
+    is_zero_highest: bool | None  # None if the options do not say
 
     @classmethod
     def of(cls, url: str, options: Mapping[str, Any]) -> Self:
@@ -40,13 +40,14 @@ class Broker:
         own_node = LocalNodeAccess.read(os.environ)
         listed = filter(None, addresses.split(","))
         lists_own = own_node is not None and not {own_node.api, own_node.advertised}.isdisjoint(listed)
+        is_from_redis = not REDIS_PRIORITY_OPTIONS.isdisjoint(options)
         return cls(
             addresses="" if lists_own else addresses,
             token=options.get("token", ""),
             ca=str(options.get("ca", "")),
             certificate=str(options.get("certificate", "")),
             timeout_s=options.get("timeout_s", TIMEOUT_S),
-            is_zero_highest=options.get("zero_is_highest", not REDIS_PRIORITY_OPTIONS.isdisjoint(options)),
+            is_zero_highest=options.get("zero_is_highest", is_from_redis or None),
         )
 
     @property

@@ -15,7 +15,7 @@ from typing import Any
 from kombu.utils import json
 
 from quorate.cluster.client.submitting.new_tasks import call_task
-from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.cluster.values.task import CELERY_MESSAGE, NewTask
 from quorate.executor import PAYLOAD_BYTES_MAX
 
@@ -102,11 +102,17 @@ def as_duplicate(message: Message) -> Message:
     return {**message, "headers": {**message["headers"], "eta": None}, "properties": properties}
 
 
-def priority_of(number: int, default: int | None, *, is_zero_highest: bool) -> str:
+def priority_of(number: int, default: int | None, *, is_zero_highest: bool | None) -> str:
     """Return the priority for one of Celery's numbers, so that `task_default_priority` is "normal".
 
     Without that setting, Kombu sends 0 for a call that has no priority, and the numbers are split in the middle.
+    Raises `SettingsError` for any other number than the default if the order is not known.
     """
+    if is_zero_highest is None and number != (default or 0):
+        raise SettingsError(
+            f"a call has the priority {number}, but brokers order priorities differently: add 'zero_is_highest' to "
+            "broker_transport_options, as True for the order of Redis, or False for that of RabbitMQ"
+        )
     if number == default or (default is None and number < 5):
         return "normal"
     return "high" if (number < (default or 0)) == is_zero_highest else "low"

@@ -25,6 +25,7 @@ app.conf.update(
     task_queues=[Queue("celery"), Queue("gpu", Exchange("media", "topic"), routing_key="video.#")],
     task_routes={"store.render": {"queue": "gpu"}},
     task_send_sent_event=True,
+    broker_transport_options={"zero_is_highest": False},
     worker_concurrency=int(os.environ.get("STORE_CONCURRENCY", 0)) or None,
     worker_max_tasks_per_child=int(os.environ.get("STORE_TASKS_PER_CHILD", 0)) or None,
 )

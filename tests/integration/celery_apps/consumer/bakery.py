@@ -19,6 +19,7 @@ app = Celery("bakery", backend=os.environ.get("BAKERY_BACKEND"), set_as_current=
 app.conf.update(
     task_queues=[Queue("celery"), *(Queue(name, Exchange("news", "topic"), "bread.#") for name in ("north", "south"))],
     task_default_priority=5,
+    broker_transport_options={"zero_is_highest": False},
     broker_connection_retry_on_startup=True,
 )
 

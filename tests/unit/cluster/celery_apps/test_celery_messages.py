@@ -18,8 +18,8 @@ from quorate.executor import decode_arguments, encode_arguments
 @pytest.mark.parametrize(
     ("default", "options", "priorities"),
     [
-        (None, {}, "nnnnnhhhhh"),
-        (3, {"visibility_timeout": 5}, "lllnhhhhhh"),
+        (None, {"zero_is_highest": False}, "nnnnnhhhhh"),
+        (3, {"zero_is_highest": False}, "lllnhhhhhh"),
         (None, {"priority_steps": [0, 5]}, "nnnnnlllll"),
         (5, {"zero_is_highest": True}, "hhhhhnllll"),
         (5, {"queue_order_strategy": "priority", "zero_is_highest": False}, "lllllnhhhh"),
@@ -30,6 +30,14 @@ def test_the_default_priority_is_normal_and_no_order_is_reversed(default, option
     assert (
         "".join(priority_of(number, default, is_zero_highest=is_zero_highest)[0] for number in range(10)) == priorities
     )
+
+
+@pytest.mark.parametrize(("default", "number"), [(None, 1), (None, 9), (5, 0)])
+def test_a_priority_is_refused_unless_its_order_is_stated(default, number):
+    unknown = Broker.of("quorate://", {"visibility_timeout": 5}).is_zero_highest
+    assert priority_of(default or 0, default, is_zero_highest=unknown) == "normal"
+    with pytest.raises(SettingsError, match="add 'zero_is_highest' to broker_transport_options"):
+        priority_of(number, default, is_zero_highest=unknown)
 
 
 @pytest.mark.parametrize(
