@@ -238,6 +238,10 @@ class NodeSettings:
         access = kafka_access(self.kafka, self.kafka_config, self.kafka_properties)
         # The files may be pipes, so checking the result does not read them again.
         settings = replace(self, kafka=access.addresses, kafka_config=None, kafka_properties=access.rotating or {})
+        choices: dict[str, Any] = {
+            one.name: getattr(self, one.name) for one in fields(self) if "one_of" in one.metadata
+        }
+        settings = replace(settings, **{name: _lowered(value) for name, value in choices.items()})
         settings.bound(settings.listen)  # raises if `bind` is malformed
         for one in fields(settings):
             _check(f"--{one.name.replace('_', '-')}", getattr(settings, one.name), one.metadata)
@@ -327,6 +331,10 @@ class NodeSettings:
                 f"--prefix is {self.prefix!r}: use letters, digits, '.', '_' and '-'",
             ),
         )
+
+
+def _lowered(value: object) -> object:
+    return value.lower() if isinstance(value, str) else value
 
 
 def _check(option: str, value: Any, rules: Mapping[str, Any]) -> None:

@@ -41,8 +41,8 @@ def caller_of(token: str, callers: Iterable[Caller]) -> Caller | None:
 
 def read_callers(text: str, where: str) -> tuple[Caller, ...]:
     """Parse a token file. Raises `SettingsError`, which names the invalid line but never includes a token."""
-    callers = []
-    for number, line in enumerate(text.removeprefix("\ufeff").splitlines(), 1):
+    callers, lines = [], dict[str, int]()
+    for number, line in enumerate(text.splitlines(), 1):
         words = line.split()
         if not words or words[0].startswith("#"):
             continue
@@ -57,6 +57,8 @@ def read_callers(text: str, where: str) -> tuple[Caller, ...]:
                 f"{where}, line {number}: the token of {name} is too short or not ASCII: use {TOKEN_CHARS_MIN} or more "
                 "ASCII characters, for example from `openssl rand -hex 32`"
             )
+        if (first := lines.setdefault(token, number)) != number:
+            raise SettingsError(f"{where}, line {number}: {name} has the token of line {first}: give each line its own")
         callers.append(Caller(name, roles[role.lower()], token))
     if not callers:
         raise SettingsError(f"{where} has no token, so no client could call this node: add a line ROLE NAME TOKEN")

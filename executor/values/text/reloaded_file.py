@@ -24,7 +24,7 @@ class ReloadedFile(Generic[T]):
     Any thread may call `current`. There is no lock, so the object also works after a fork.
 
     Args:
-        path: The file. It may be Latin-1, because tokens are ASCII, and only names and comments can differ.
+        path: The file.
         parse: Converts the text. It raises `error` if the text is invalid.
         error: The exception that the constructor raises if the file cannot be used.
     """
@@ -57,7 +57,7 @@ class ReloadedFile(Generic[T]):
 
     def _load(self) -> T:
         try:
-            return self._parse(read_text_file(self._path, or_latin_1=True))
+            return self._parse(read_text_file(self._path))
         except UnreadableFile as error:
             raise self._error(f"{self._name} {error}") from None
 

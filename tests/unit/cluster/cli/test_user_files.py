@@ -13,6 +13,7 @@ from typer.testing import CliRunner
 from quorate.cluster.cli.main import app
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.configuration.kafka_properties import kafka_access
+from quorate.cluster.values.errors import SettingsError
 from quorate.cluster.values.settings import NodeSettings, read_settings
 from quorate.executor.rpc import read_token
 
@@ -33,6 +34,25 @@ def test_each_kind_of_file_is_read(tmp_path: Path, encoding: str) -> None:
     password = {"sasl.password.file": str(saved("password", "sésame"))}
     access = kafka_access("127.0.0.1:2", saved("kafka.properties", "sasl.username=zoë"), password)
     assert dict(access.properties) == {"sasl.username": "zoë", "sasl.password": "sésame"}
+
+
+@pytest.mark.parametrize(
+    ("content", "error"),
+    [
+        (f"read Łukasz {TOKEN}".encode("cp1250"), r"is not UTF-8 text \(line 1\)"),
+        (f"read ann {TOKEN}\n\noperate bob {TOKEN}".encode(), "line 3: bob has the token of line 1"),
+    ],
+)
+def test_an_ambiguous_token_file_is_refused(tmp_path: Path, content: bytes, error: str) -> None:
+    (tokens := tmp_path / "tokens").write_bytes(content)
+    with pytest.raises(SettingsError, match=error) as refused:
+        Guard.of(NodeSettings(listen="", api="127.0.0.1:1", data_dir=tmp_path, api_tokens=tokens))
+    assert TOKEN not in str(refused.value)
+
+
+def test_the_case_of_a_choice_does_not_matter(tmp_path: Path) -> None:
+    settings = NodeSettings(listen="localhost:1", kafka="localhost:2", data_dir=tmp_path, acks="ALL", log="Json")
+    assert (settings.checked().acks, settings.checked().log) == ("all", "json")
 
 
 def test_the_locale_does_not_matter(tmp_path: Path) -> None:
