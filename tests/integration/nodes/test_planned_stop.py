@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import signal
 import urllib.request
 from pathlib import Path
@@ -114,18 +115,24 @@ def test_a_shutdown_waits_for_running_tasks_until_a_second_signal(tmp_path, clus
     [node], began = cluster.nodes, tmp_path / "began"
     task = cluster.client.options(guarantee="at-most-once").submit("long", str(began), str(tmp_path / "ended"), 600.0)
     until(began.exists, "it runs")
-    process = psutil.Process(cluster.workers[0].pid if cluster.workers else node["pid"])
     log = cluster.directory / "worker.log" if cluster.workers else Path(node["data_dir"], "node.log")
-    process.terminate()
-    report = f"stop_waits grace_s=inf for=1 long oldest_key={task.key} "
-    until(lambda: log.read_text().count(report) >= 2, "it still reports the task as running")
+
+    def has_reported_twice():
+        return log.read_text().count(f"stop_waits grace_s=inf for=1 long oldest_key={task.key} ") >= 2
+
+    def press_ctrl_c(message):
+        assert message.startswith("waiting for node1: ")
+        if has_reported_twice():
+            raise KeyboardInterrupt
+
     if cluster.workers:
-        process.terminate()
+        cluster.workers[0].terminate()
+        until(has_reported_twice, "it still reports the task as running")
+        cluster.workers[0].terminate()
         assert cluster.workers[0].wait(WITHIN_S) == 0
     else:
-        messages = []
-        cluster.down(0.0, messages.append)
-        assert messages[0].startswith("waiting for node1: ")
+        cluster.down(math.inf, press_ctrl_c)
+        assert has_reported_twice()
         assert "abandoned: attempt 1: its node was stopped" in log.read_text()
 
 

@@ -28,7 +28,7 @@ public final class Main {
         String slots = System.getenv("QUORATE_WORKERS_SLOTS");
         RemoteWorker worker = new RemoteWorker(
                 args[0], new Jar(args[1]), slots == null ? 8 : Integer.parseInt(slots), token(), credentials());
-        Runtime.getRuntime().addShutdownHook(new Thread(() -> worker.stop(10_000)));
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> worker.stop(Long.MAX_VALUE)));
         // Blocks until the worker is stopped (null) or the node refuses it (the reason).
         String refusal = worker.run();
         if (refusal != null) {
