@@ -21,6 +21,8 @@ must identify those handlers.
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
@@ -34,6 +36,12 @@ PATH = "path"
 VARIABLE = "variable"  # likewise repeatable: a NAME=VALUE for the environment in which the modules are imported
 PRELOAD = ("preload", "")  # an option with its value
 AUTHORIZATION_PREFIX = "QUORATE_HTTP_AUTHORIZATION_"  # of the variables with the credentials of HTTP services
+_OWN_SECRETS = re.compile(r"QUORATE_KAFKA_.+|QUORATE_WORKERS_TOKEN")
+
+
+def environment_for_sources() -> dict[str, str]:
+    """Return the environment for a process that runs a source's code, without the credentials that only Quorate needs."""
+    return {name: value for name, value in os.environ.items() if not _OWN_SECRETS.fullmatch(name)}
 
 
 class Kind(StrEnum):

@@ -26,7 +26,7 @@ from email.parser import Parser
 from pathlib import Path
 
 from quorate.executor.errors import PluginRefused
-from quorate.executor.handlers.source import PATH, Source
+from quorate.executor.handlers.source import AUTHORIZATION_PREFIX, PATH, Source, environment_for_sources
 
 REQUIREMENTS = "requirements.txt"
 PLUGIN = "plugins/"  # prefix of a plugin's source name
@@ -153,8 +153,12 @@ def _required(code: Path) -> list[str]:
 def _pip(*arguments: str) -> str | None:
     """Run pip. Return `None` on success, and otherwise a description of the error."""
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input", *arguments, "--quiet"]
+    # Building a dependency runs its code.
+    env = {
+        name: value for name, value in environment_for_sources().items() if not name.startswith(AUTHORIZATION_PREFIX)
+    }
     try:
-        process = subprocess.run(command, capture_output=True, text=True, timeout=PIP_S_MAX, check=False)
+        process = subprocess.run(command, capture_output=True, text=True, env=env, timeout=PIP_S_MAX, check=False)
     except subprocess.TimeoutExpired:
         return f"pip took longer than {PIP_S_MAX:g} s"
     if process.returncode == 0:

@@ -11,21 +11,19 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import socket
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from quorate.executor.errors import FrameError
+from quorate.executor.handlers.source import environment_for_sources
 from quorate.executor.running.ipc.descriptors import receive, send
 
 COMMAND = (sys.executable, "-P", "-m", "quorate.executor.running.worker_process.fork_server")
 CLOSE_S = 13.0  # the fork server gives its workers one second to exit, and then its preloaders ten
 KILLED_S = 3.0
-# The credentials that only the node or the worker itself needs. Every runner descends from the fork server.
-SECRET_VARIABLES = re.compile(r"QUORATE_KAFKA_.+|QUORATE_WORKERS_TOKEN")
 
 
 # A message from the fork server, and the descriptors that came with it. The messages are:
@@ -35,10 +33,6 @@ SECRET_VARIABLES = re.compile(r"QUORATE_KAFKA_.+|QUORATE_WORKERS_TOKEN")
 #   ["ended", number, code]       the runner has exited with this status, or with the negated signal number
 #   ["oversized", number, bytes]  the runner is being killed because it exceeds the memory limit
 ForkServerEvent = tuple[Any, list[int]]
-
-
-def _without_secrets(environment: Mapping[str, str]) -> dict[str, str]:
-    return {name: value for name, value in environment.items() if not SECRET_VARIABLES.fullmatch(name)}
 
 
 class ForkServerClient:
@@ -61,7 +55,7 @@ class ForkServerClient:
                 [*COMMAND, str(server_end.fileno()), *([] if original_path is None else [original_path])],
                 pass_fds=(server_end.fileno(),),
                 stdin=subprocess.DEVNULL,
-                env={**_without_secrets(os.environ), "PYTHONPATH": path},
+                env={**environment_for_sources(), "PYTHONPATH": path},
             )
         except BaseException:
             self.socket.close()
