@@ -37,6 +37,7 @@ NODE = ["node", "--listen", "h:1", "--kafka", "h:2", "--handlers", "m", "--data-
         (["down", "--dir", "empty"], "quorate up"),
         ([*NODE, "--acks", "2"], "--acks"),
         ([*NODE, "--strict-takeover"], "remove --strict-takeover, QUORATE_STRICT_TAKEOVER or the setting"),
+        ([*NODE, "--api-tls"], "--tls-dir now turns on TLS for every port"),
         ([*NODE, "--api", "h:1"], "--listen"),
         ([*NODE, "--prefix", "a b"], "--prefix"),
         ([*NODE, "--peers", "nonsense"], "--peers"),
