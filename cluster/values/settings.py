@@ -333,7 +333,7 @@ class NodeSettings:
         )
 
 
-def _lowered(value: object) -> object:
+def _lowered(value: Any) -> Any:
     return value.lower() if isinstance(value, str) else value
 
 

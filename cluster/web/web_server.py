@@ -52,7 +52,9 @@ class WebServer:
     ) -> None:
         self._address = address
         self._on_shutdown = on_shutdown
-        self._certificate = files and ReloadingTlsContext(files, needs_client_certificate=needs_certificate)
+        self._certificate = (
+            None if files is None else ReloadingTlsContext(files, needs_client_certificate=needs_certificate)
+        )
         config = uvicorn.Config(
             app if files is None else _PlainProbes(app, needs_certificate=needs_certificate),
             loop="asyncio",
