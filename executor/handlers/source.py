@@ -21,9 +21,8 @@ must identify those handlers.
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -39,9 +38,9 @@ AUTHORIZATION_PREFIX = "QUORATE_HTTP_AUTHORIZATION_"  # of the variables with th
 _OWN_SECRETS = re.compile(r"QUORATE_KAFKA_.+|QUORATE_WORKERS_TOKEN")
 
 
-def environment_for_sources() -> dict[str, str]:
+def environment_for_sources(own: Mapping[str, str]) -> dict[str, str]:
     """Return the environment for a process that runs a source's code, without the credentials that only Quorate needs."""
-    return {name: value for name, value in os.environ.items() if not _OWN_SECRETS.fullmatch(name)}
+    return {name: value for name, value in own.items() if not _OWN_SECRETS.fullmatch(name)}
 
 
 class Kind(StrEnum):

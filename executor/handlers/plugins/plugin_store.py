@@ -153,10 +153,8 @@ def _required(code: Path) -> list[str]:
 def _pip(*arguments: str) -> str | None:
     """Run pip. Return `None` on success, and otherwise a description of the error."""
     command = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--no-input", *arguments, "--quiet"]
-    # Building a dependency runs its code.
-    env = {
-        name: value for name, value in environment_for_sources().items() if not name.startswith(AUTHORIZATION_PREFIX)
-    }
+    inherited = environment_for_sources(os.environ)  # building a dependency runs its code
+    env = {name: value for name, value in inherited.items() if not name.startswith(AUTHORIZATION_PREFIX)}
     try:
         process = subprocess.run(command, capture_output=True, text=True, env=env, timeout=PIP_S_MAX, check=False)
     except subprocess.TimeoutExpired:

@@ -55,7 +55,7 @@ class ForkServerClient:
                 [*COMMAND, str(server_end.fileno()), *([] if original_path is None else [original_path])],
                 pass_fds=(server_end.fileno(),),
                 stdin=subprocess.DEVNULL,
-                env={**environment_for_sources(), "PYTHONPATH": path},
+                env={**environment_for_sources(os.environ), "PYTHONPATH": path},
             )
         except BaseException:
             self.socket.close()
