@@ -35,7 +35,7 @@ _OWN_ERRORS = ("cluster.values.errors.", "consensus.errors.", "executor.errors."
 
 
 class _Lost(Enum):
-    """Stands in for a return value that no run has stored. It survives pickling, as in Django's cache."""
+    """A placeholder for a return value that no run has stored. It survives pickling, as in Django's cache."""
 
     VALUE = "lost"
 

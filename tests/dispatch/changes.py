@@ -41,6 +41,9 @@ class Changes:
     def roll_back(self, _: Node) -> None:
         self._world.restores.begin(self._world.restores.roll_back)
 
+    def roll_back_a_quorum(self, _: Node) -> None:
+        self._world.restores.begin(self._world.restores.roll_back_a_quorum)
+
     def roll_back_unnoticed(self, _: Node) -> None:
         self._world.restores.begin(self._world.restores.roll_back_unnoticed)
 

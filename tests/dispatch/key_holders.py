@@ -16,7 +16,7 @@ from quorate.cluster.values.refusals import refuse_key
 from tests.dispatch.invariants import Violation
 from tests.dispatch.mutant import Mutant
 from tests.dispatch.restores import DOWN_S, LedgerCalls
-from tests.dispatch.scenario import ONCE, PLAIN, Change, Scenario, Submit
+from tests.dispatch.scenario import ONCE, PLAIN, RECOVERIES, Change, Scenario, Submit
 
 if TYPE_CHECKING:
     from tests.dispatch.world import World
@@ -68,7 +68,7 @@ class KeyHolder:
 def holding(seed: int) -> Scenario:
     """Return clients that keep running through up to three recoveries, some of them during a Kafka outage."""
     chance, changes, at_s = random.Random(f"holding {seed}"), list[Change](), 0.0
-    actions = chance.choices(("restore", "roll_back", "roll_back_unnoticed"), k=chance.randint(1, 3))
+    actions = chance.choices(RECOVERIES, k=chance.randint(1, 3))
     for action in actions:
         at_s += chance.uniform(2.0, 5.0)
         if chance.random() < 0.3:

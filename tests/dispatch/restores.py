@@ -57,7 +57,7 @@ class Restores:
             self.gate.raise_ceiling(self._ceiling)
 
     def begin(self, recover: Callable[[], None]) -> None:
-        """Stop all nodes, and then call one of the next three methods."""
+        """Stop all nodes, and then call one of the recoveries below."""
         world = self._world
         self.is_stopped = True
         for node in world.living():
@@ -74,12 +74,28 @@ class Restores:
 
     def roll_back(self) -> None:
         """Put back a copy from before the last report, and restore it when the nodes refuse it."""
+        self._refuse_old_copy()
+        self._rebuild()
+
+    def roll_back_a_quorum(self) -> None:
+        """Put back old copies beside a current voter, and restore that voter's ledger when the others refuse theirs.
+
+        The consensus simulation shows that the voter keeps its entries.
+        """
+        ledger = self._world.ledger
+        current = list(ledger.entries)
+        self._refuse_old_copy()
+        ledger.entries = current
+        ledger.restore(len(current))
+        self._rebuild()
+        self._world.invariants.checks["current voter restored"] += 1
+
+    def _refuse_old_copy(self) -> None:
         self._world.ledger.restore(kept := self._world.chance.randrange(max(1, self._reported.entry)))
         try:
             rollback.resume(LedgerCalls(self._world, kept), self._reported, self._ceiling, has_running_voter=False)
         except rollback.OutdatedLedger:
             self._world.invariants.checks["rollback refused"] += 1
-            self._rebuild()
         else:
             raise Violation(f"rollback not noticed: from {self._reported} to entry {kept}")
 

@@ -9,7 +9,7 @@ the same time, the first record wins, and all readers ignore the second.
 
 Kafka may have deleted the oldest records. A record that follows a deleted one then continues the chain.
 
-If the ledger is lost, the nodes start a new one. This counts as a new cluster, which takes over the topics.
+If the ledger is lost, the nodes start a new one. This counts as a new cluster, which must take over the topics.
 
 A record is a msgpack map. Version 0.2 wrote only `cluster`, `node`, `at_ms` and `after`, and ignores all other fields.
 Version 0.7 added `voters`, `ceiling` and `progress`, and version 0.8 the `due` of a loss.
