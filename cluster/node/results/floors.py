@@ -37,6 +37,7 @@ class Floors:
 
     Attributes:
         is_known: True once this node has adopted a floor, or found that it needs none.
+        has_seen_replacement: Whether this process knows that the results topic was replaced.
         is_retention_set: If false, Kafka may delete results before a published floor covers them.
         newest: The time and the key of the newest floor that any node has published.
     """
@@ -49,7 +50,7 @@ class Floors:
         self.newest = (0, 0)
         self._published_ms = 0  # by this node
         self._unpublished_deleted_floor = 0
-        self._has_seen_replacement = False
+        self.has_seen_replacement = False
 
     def add(self, at_ms: int, kind: bytes, value: bytes) -> None:
         """Apply a record of the results topic whose key, `kind`, is not that of a task."""
@@ -57,30 +58,30 @@ class Floors:
             floor = decode_key(value)
             if kind == FLOOR_KEY:
                 self.newest = max(self.newest, (at_ms, floor))
-            elif kind == DELETED_FLOOR_KEY and not self._has_seen_replacement:
+            elif kind == DELETED_FLOOR_KEY and not self.has_seen_replacement:
                 self._index.assume_gone_below(floor)
             elif kind == DELETED_FLOOR_KEY and floor >= self._unpublished_deleted_floor:
                 self._unpublished_deleted_floor = 0
 
     def topic_replaced(self, *, had_read_all: bool) -> None:
         """Call this after the index has forgotten its offsets."""
-        self._has_seen_replacement, self._unpublished_deleted_floor = True, self._index.floor
+        self.has_seen_replacement, self._unpublished_deleted_floor = True, self._index.floor
         self._published_ms = 0
         if not had_read_all:
             self.is_known, self.newest = False, (0, 0)
 
     def start_reading(self, *, has_deletions: bool) -> None:
-        self.is_known |= not (has_deletions or self._has_seen_replacement)
+        self.is_known |= not (has_deletions or self.has_seen_replacement)
 
     def adopt(self, first_new_key: int | None, now_ms: int) -> None:
         """Adopt the published floor if it is recent, or else `first_new_key` if that is known."""
         published_ms, published = self.newest
         is_recent = published_ms > now_ms - int(self._slack_ms * RECENT_FLOOR_SLACK_FRACTION)
-        is_trusted = is_recent and self.is_retention_set and not self._has_seen_replacement
+        is_trusted = is_recent and self.is_retention_set and not self.has_seen_replacement
         if (floor := published if is_trusted else first_new_key) is not None:
             self._index.assume_gone_below(floor)
             self.is_known = True
-            if self._has_seen_replacement:
+            if self.has_seen_replacement:
                 self._unpublished_deleted_floor = self._index.floor
 
     @property

@@ -251,7 +251,8 @@ class ResultReader:
         if not (self._next_offsets or self._index.floor):
             begins |= {(topic, number): offset for number, offset in self._saved.load(stored, self._chunks).items()}
         with self._index_changed:
-            if not self._next_offsets and self._saved_stamp and self._stamp() not in ("", self._saved_stamp):
+            is_first_read = not (self._next_offsets or self._floors.has_seen_replacement)
+            if is_first_read and self._saved_stamp and self._stamp() not in ("", self._saved_stamp):
                 self._floors.topic_replaced(had_read_all=False)  # while this node was stopped
             for one in ends.keys() - self._next_offsets.keys():
                 self._next_offsets[one] = ends[one]
