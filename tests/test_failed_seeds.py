@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 FAILED_SEEDS = {
     "tests.simulation --seed 371422411838": "the checker counted a commit in the wrong group of voters",
     "tests.simulation --seed 864164968459": "the checker did not know that an operator can let a claim run again",
+    "tests.simulation --seed 896": "the checker counted the queue of a narrow link as time after the faults",
     "tests.dispatch --seed 633": "a task was charged with node deaths that it cannot have caused",
     "tests.dispatch --seed 4001743362": "two records of a task took turns on a busy node, which then could not lend it",
     "tests.dispatch --seed 2428335690": "the checker expected a restarted node to know at once which handlers are awaited",

@@ -84,7 +84,9 @@ class Cluster:
         self.workload.stop()
         for node in list(self.nodes.values()):
             node.start()
-        deadline_s = self.timeline.now_s + HEAL_S + TRANSFER_S
+        # A narrow link has fixed the times of the messages in its queue, so that fault lasts until they have left.
+        drained_s = max([self.timeline.now_s, *(path.free_at_s for path in self.network.paths.values())])
+        deadline_s = drained_s + HEAL_S + TRANSFER_S
         probes = [self.workload.probe(node) for node in self.live() if node.name in self.group()]
         while self.timeline.now_s < deadline_s and not self.checkers.is_healed(probes):
             self.timeline.run_until(min(deadline_s, self.timeline.now_s + 0.5))
