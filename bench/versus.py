@@ -72,7 +72,7 @@ def compare(now: Side, before: Side, workload: str, rounds: int) -> dict[str, An
 
 def main() -> None:
     parser = bench_options(__doc__)
-    parser.add_argument("commit", help="the version to compare with; 0.3.0 or later")
+    parser.add_argument("commit", help="the version to compare with; 0.7.0 or later")
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3], help="the cluster sizes")
     parser.add_argument("--only", nargs="+", choices=WORKLOADS, default=list(WORKLOADS), help="run only these")
     options = parser.parse_args()

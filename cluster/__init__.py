@@ -101,10 +101,5 @@ _LAZY_NAMES = {
 }
 __getattr__ = lazy_names(globals(), _LAZY_NAMES)
 
-
-# In a source checkout, `import cluster` finds this folder under the package's old name. Make that an alias of
-# `quorate.cluster`, so that no module is loaded twice.
-if __name__ == "cluster":
-    from quorate.old_names import stand_in
-
-    stand_in(__name__)
+if __name__ != "quorate.cluster":  # in a checkout, Python also finds this folder by its bare name
+    raise ImportError("the package `cluster` is `quorate.cluster`: import it under that name")

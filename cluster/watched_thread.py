@@ -1,4 +1,7 @@
-"""Named threads that stop within a deadline and report the exception that kills them."""
+"""Named threads that stop within a deadline and report the exception that kills them.
+
+A part whose work is one loop derives from one of these classes, and passes its loop as `run`.
+"""
 
 from __future__ import annotations
 
@@ -34,27 +37,31 @@ class WatchedThread:
     def __init__(
         self, name: str, run: Callable[[], None], failed: Failed, wake: Wake = lambda: None, stop_s: float = STOP_S
     ) -> None:
-        self._run = run
-        self._failed = failed
-        self._wake = wake
+        self._target = run
+        self._on_failure = failed
+        self._interrupt = wake
         self._stop_s = stop_s
         self.stopping = threading.Event()
         self._thread = threading.Thread(target=self._run_and_report, name=name, daemon=True)
-        self.start = self._thread.start
-        self.is_alive = self._thread.is_alive
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def is_alive(self) -> bool:
+        return self._thread.is_alive()
 
     def stop(self, timeout_s: float | None = None) -> None:
         """Set `stopping`, and wait for the thread to end. The thread need not have been started."""
         self.stopping.set()
-        self._wake()
+        self._interrupt()
         if self._thread.is_alive():
             self._thread.join(self._stop_s if timeout_s is None else timeout_s)
 
     def _run_and_report(self) -> None:
         try:
-            self._run()
+            self._target()
         except BaseException as error:
-            self._failed(error)
+            self._on_failure(error)
 
 
 class OnDemandThread:
@@ -62,8 +69,8 @@ class OnDemandThread:
 
     def __init__(self, name: str, run: Callable[[], None], failed: Failed) -> None:
         self._name = name
-        self._run = run
-        self._failed = failed
+        self._target = run
+        self._on_failure = failed
         self.stopping = threading.Event()
         self._lock = threading.Lock()
         self._thread: WatchedThread | None = None
@@ -74,7 +81,7 @@ class OnDemandThread:
         with self._lock:
             self._is_wanted = True
             if self._thread is None:
-                thread = WatchedThread(self._name, self._run_while_wanted, self._failed)
+                thread = WatchedThread(self._name, self._run_while_wanted, self._on_failure)
                 thread.start()
                 self._thread = thread
 
@@ -92,4 +99,4 @@ class OnDemandThread:
                     self._thread = None
                     return
                 self._is_wanted = False
-            self._run()
+            self._target()

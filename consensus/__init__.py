@@ -123,8 +123,5 @@ _LAZY_NAMES = {
 }
 __getattr__ = lazy_names(globals(), _LAZY_NAMES)
 
-
-if __name__ == "consensus":  # imported from a checkout under its old top-level name: redirect to this package
-    from quorate.old_names import stand_in
-
-    stand_in(__name__)
+if __name__ != "quorate.consensus":  # in a checkout, Python also finds this folder by its bare name
+    raise ImportError("the package `consensus` is `quorate.consensus`: import it under that name")

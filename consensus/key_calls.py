@@ -168,10 +168,7 @@ class KeyCalls:
         return await aresult(self.release_future(pairs, timeout_s=timeout_s), timeout_s)
 
     def acknowledge_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[None]:
-        """Record that the runs of these claims must never be repeated. For internal use.
-
-        Members before version 0.7 would refuse the command, so only guests may send it: their sessions shut those out.
-        """
+        """Record that the runs of these claims must never be repeated. For internal use."""
         return self._calls.start(operations.acknowledge(pairs), timeout_s)
 
     def fail_future(self, pairs: Sequence[Pair], *, timeout_s: float = TIMEOUT_S) -> Future[list[bool]]:

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 from typing import IO
@@ -27,8 +28,7 @@ from quorate.consensus.ledger.table import Table
 from quorate.consensus.ledger_calls import LedgerCalls, aresult, result
 from quorate.consensus.replica.group_commit import Call
 from quorate.consensus.replica.leases import NOT_HELD
-from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX
-from quorate.consensus.replica.raft_thread import RaftThread
+from quorate.consensus.replica.raft_thread import MESSAGE_BYTES_MAX, MemberSettings, RaftThread
 from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import lock_directory, shows_group
 from quorate.consensus.storage.disk import DirectoryDisk
@@ -128,21 +128,22 @@ class KeyService(KeyCalls, KeyReads):
         outwait_previous_session: bool = False,
     ) -> None:
         self._listen = arguments.text("listen", listen)
-        self._peers = [
-            arguments.text("each peer", peer) for peer in arguments.sequence("peers", peers) if peer != listen
-        ]
-        self._directory = Path(data_dir)
-        self._cluster = cluster
-        self._config = LedgerConfig(
-            snapshot_every_s=snapshot_every_s, lease_s=lease_s, outwaits_previous_session=outwait_previous_session
+        self._settings = MemberSettings(
+            node=self._listen,
+            peers=[arguments.text("each peer", peer) for peer in arguments.sequence("peers", peers) if peer != listen],
+            directory=Path(data_dir),
+            cluster=cluster,
+            config=LedgerConfig(
+                snapshot_every_s=snapshot_every_s, lease_s=lease_s, outwaits_previous_session=outwait_previous_session
+            ),
+            sync=arguments.member("sync", SyncMode, sync),
+            tls=tls,
+            joining=joining,
+            bind=bind,
         )
-        self._sync = arguments.member("sync", SyncMode, sync)
-        self._tls = tls
         self._insecure = insecure
-        self._joining = joining
         self._tables = tables
         self._on_failure = on_failure
-        self._bind = bind
         self.on_message: Callable[[str, bytes], None] | None = None
         self.on_change: Callable[[], None] = lambda: None
         self.on_group_change: Callable[[], None] = lambda: None
@@ -168,46 +169,36 @@ class KeyService(KeyCalls, KeyReads):
         if self._raft is not None:  # a restart would reuse `tables`, which still hold the state of the first run
             raise Refused(f"the key service of {self._listen} can be started only once: create a new KeyService")
         self._check_addresses()
-        self._lock_file = lock_directory(self._directory)
+        self._lock_file = lock_directory(self._settings.directory)
         try:
-            if find_group is not None and not self._joining and not shows_group(DirectoryDisk(self._directory)):
+            if (
+                find_group is not None
+                and not self._settings.joining
+                and not shows_group(DirectoryDisk(self._settings.directory))
+            ):
                 self._join_if_found(find_group)
-            self._raft = RaftThread(
-                self._listen,
-                self._peers,
-                self._directory,
-                cluster=self._cluster,
-                config=self._config,
-                sync=self._sync,
-                tls=self._tls,
-                joining=self._joining,
-                ledger=LedgerMachine(self._tables),
-                wakeups=self._wakeups,
-                on_failure=self._on_failure,
-                on_message=self._deliver,
-                on_change=self._changed,
-                on_group_change=self._group_changed,
-                bind=self._bind,
-            )
+            self._raft = RaftThread(self._settings, LedgerMachine(self._tables), self._wakeups, self, self._on_failure)
         except BaseException:
             self._lock_file.close()
             raise
 
     def _check_addresses(self) -> None:
-        for address in (self._listen, *self._peers):
+        for address in (self._listen, *self._settings.peers):
             _check_address(address, "cannot start the key service")
-        if self._tls is None and not self._insecure:
-            for address in (self._listen, *self._peers, self._bind or self._listen):
+        if self._settings.tls is None and not self._insecure:
+            for address in (self._listen, *self._settings.peers, self._settings.bind or self._listen):
                 _check_loopback(address)
 
     def _join_if_found(self, find_group: Callable[[], Sequence[str]]) -> None:
-        if self._tls is not None:
+        if self._settings.tls is not None:
             from quorate.consensus.transport.certificates import tls_contexts
 
-            tls_contexts(self._tls, self._listen)  # reports unusable certificates before a search that may be slow
+            tls_contexts(
+                self._settings.tls, self._listen
+            )  # reports unusable certificates before a search that may be slow
         if members := find_group():
-            self._joining = True
-            self._peers = sorted({*self._peers, *members} - {self._listen})
+            peers = sorted({*self._settings.peers, *members} - {self._listen})
+            self._settings = replace(self._settings, peers=peers, joining=True)
             self._check_addresses()
 
     def wait_ready(self, timeout_s: float = 30.0) -> None:
@@ -253,7 +244,7 @@ class KeyService(KeyCalls, KeyReads):
     @property
     def session(self) -> int | None:
         """The number of this node's open session, or `None` if it has none."""
-        return None if self._raft is None else self._raft.session
+        return None if self._raft is None else self._raft.replica.session
 
     @property
     def certificate_ends(self) -> datetime | None:
@@ -270,7 +261,7 @@ class KeyService(KeyCalls, KeyReads):
         if self._raft is None:
             return NOT_HELD
         held = self._raft.replica.lease.held
-        return held if held[0] == self._raft.session else NOT_HELD  # `held` is (session, until)
+        return held if held[0] == self._raft.replica.session else NOT_HELD  # `held` is (session, until)
 
     def batched(self) -> AbstractContextManager[None]:
         """Return a context manager inside which this thread's calls and messages are collected, and then sent together.
@@ -298,16 +289,6 @@ class KeyService(KeyCalls, KeyReads):
             raise InvalidArgument(f"the message has {len(data)} bytes, and the limit is {MESSAGE_BYTES_MAX}")
         if self._raft is not None:
             self._raft.send(arguments.text("peer", peer), data)
-
-    def _changed(self) -> None:
-        self.on_change()
-
-    def _group_changed(self) -> None:
-        self.on_group_change()
-
-    def _deliver(self, peer: str, data: bytes) -> None:
-        if (on_message := self.on_message) is not None:
-            on_message(peer, data)
 
     def is_executed(self, key: int, *, linearizable: bool = False, timeout_s: float = TIMEOUT_S) -> bool:
         """Return whether a key has been executed.

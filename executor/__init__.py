@@ -227,8 +227,5 @@ _LAZY_NAMES = {
 }
 __getattr__ = lazy_names(globals(), _LAZY_NAMES)
 
-
-if __name__ == "executor":  # imported from a checkout under its old top-level name
-    from quorate.old_names import stand_in
-
-    stand_in(__name__)
+if __name__ != "quorate.executor":  # in a checkout, Python also finds this folder by its bare name
+    raise ImportError("the package `executor` is `quorate.executor`: import it under that name")

@@ -131,7 +131,6 @@ class RetryLater(ExecutorError):
     """
 
     next_arguments: bytes | None = None
-    _next_after: bytes = b""  # see `Fault.next_after`; only Quorate's own subclasses set it
 
     def __init__(self, after_s: float, why: str = "") -> None:
         if isinstance(after_s, bool) or not isinstance(after_s, int | float) or not 0 <= after_s < math.inf:

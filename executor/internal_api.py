@@ -22,11 +22,9 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.check_option import load_check as load_check
     from quorate.executor.handlers.context import NOTE_CHARS_MAX as NOTE_CHARS_MAX
     from quorate.executor.handlers.declaration import NAME_CHARS_MAX as NAME_CHARS_MAX
-    from quorate.executor.handlers.declaration import TimeLimit as TimeLimit
     from quorate.executor.handlers.declared_functions import DeclaredFunction as DeclaredFunction
     from quorate.executor.handlers.declared_functions import declared_function as declared_function
     from quorate.executor.handlers.declared_functions import named_function as named_function
-    from quorate.executor.handlers.declared_functions import note_function as note_function
     from quorate.executor.handlers.entry_points import entry_points as entry_points
     from quorate.executor.handlers.foreign import ForeignError as ForeignError
     from quorate.executor.handlers.guarantee import check_name as check_name
@@ -45,9 +43,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.parameters import misfit as misfit
     from quorate.executor.handlers.parameters import takes_by_name as takes_by_name
     from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory as PluginDirectory
-    from quorate.executor.handlers.registry import qualified_name as qualified_name
     from quorate.executor.handlers.registry import registered as registered
-    from quorate.executor.handlers.registry import set_time_limit as set_time_limit
     from quorate.executor.handlers.return_values import returns_none as returns_none
     from quorate.executor.handlers.source import PRELOAD as PRELOAD
     from quorate.executor.handlers.source import VARIABLE as VARIABLE
@@ -61,9 +57,9 @@ if TYPE_CHECKING:
     from quorate.executor.retries import class_names as class_names
     from quorate.executor.retries import retry_later_in as retry_later_in
     from quorate.executor.retries import stored_name as stored_name
-    from quorate.executor.rpc.node_choice import NodeList as NodeList
     from quorate.executor.running.remote_workers.access import Access as Access
     from quorate.executor.running.remote_workers.grpc_options import CLIENT_OPTIONS as CLIENT_OPTIONS
+    from quorate.executor.running.remote_workers.grpc_options import CONNECT_TIMEOUT_MS as CONNECT_TIMEOUT_MS
     from quorate.executor.running.remote_workers.grpc_options import MESSAGE_BYTES_MAX as MESSAGE_BYTES_MAX
     from quorate.executor.running.remote_workers.grpc_options import SERVER_OPTIONS as SERVER_OPTIONS
     from quorate.executor.running.remote_workers.remote_workers import source_name_of as source_name_of
@@ -72,25 +68,19 @@ if TYPE_CHECKING:
     from quorate.executor.running.system.control_groups import ControlGroups as ControlGroups
     from quorate.executor.running.system.loopback import is_loopback as is_loopback
     from quorate.executor.running.waiting import waiting_for_tasks as waiting_for_tasks
-    from quorate.executor.running.worker_process.call_here import call_here as call_here
     from quorate.executor.running.worker_process.call_here import run_batch_here as run_batch_here
     from quorate.executor.running.worker_process.call_here import run_batch_in_loop as run_batch_in_loop
     from quorate.executor.running.worker_process.call_here import run_here as run_here
     from quorate.executor.running.worker_process.call_here import run_in_loop as run_in_loop
     from quorate.executor.running.worker_process.calls import TRACEBACK_CHARS_MAX as TRACEBACK_CHARS_MAX
-    from quorate.executor.running.worker_process.calls import HandlerCall as HandlerCall
     from quorate.executor.running.worker_process.calls import TaskExpired as TaskExpired
-    from quorate.executor.running.worker_process.calls import TaskHandedBack as TaskHandedBack
     from quorate.executor.running.worker_process.calls import TaskWithdrawn as TaskWithdrawn
-    from quorate.executor.running.worker_process.lazy_results import running_to_end as running_to_end
-    from quorate.executor.running.worker_process.lazy_results import unfinished_work as unfinished_work
     from quorate.executor.scheduling.capacity.snapshot import SLOT as SLOT
     from quorate.executor.scheduling.capacity.snapshot import PoolState as PoolState
     from quorate.executor.scheduling.capacity.snapshot import Profile as Profile
     from quorate.executor.scheduling.capacity.snapshot import Snapshot as Snapshot
     from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX as CALL_BYTES_MAX
     from quorate.executor.values import traces as traces
-    from quorate.executor.values.annotations import signature_of as signature_of
     from quorate.executor.values.encoding.canonical import canonical_arguments as canonical_arguments
     from quorate.executor.values.encoding.canonical import sort_key as sort_key
     from quorate.executor.values.encoding.payload import CallShape as CallShape
@@ -101,9 +91,6 @@ if TYPE_CHECKING:
     from quorate.executor.values.encoding.payload import model_refusal as model_refusal
     from quorate.executor.values.encoding.payload import with_keyword as with_keyword
     from quorate.executor.values.encoding.plain_values import DEPTH_MAX as DEPTH_MAX
-    from quorate.executor.values.encoding.plain_values import is_plain as is_plain
-    from quorate.executor.values.encoding.plain_values import nearest_value as nearest_value
-    from quorate.executor.values.encoding.plain_values import require_bounded as require_bounded
     from quorate.executor.values.encoding.time_zones import MARKER as MARKER
     from quorate.executor.values.encoding.time_zones import join_zones as join_zones
     from quorate.executor.values.encoding.time_zones import split_zones as split_zones
@@ -139,8 +126,8 @@ _NAMES = {  # module -> the names that it provides
     "handlers.annotated_parameters": ("encode_for",),
     "handlers.batch": ("ANY_PARAMETERS", "size_after"),
     "handlers.context": ("NOTE_CHARS_MAX",),
-    "handlers.declaration": ("NAME_CHARS_MAX", "TimeLimit"),
-    "handlers.declared_functions": ("DeclaredFunction", "declared_function", "named_function", "note_function"),
+    "handlers.declaration": ("NAME_CHARS_MAX",),
+    "handlers.declared_functions": ("DeclaredFunction", "declared_function", "named_function"),
     "handlers.entry_points": ("entry_points",),
     "handlers.guarantee": ("check_name",),
     "handlers.hooks": ("CHECK_VARIABLE", "is_checking", "on_modules_loaded"),
@@ -150,7 +137,7 @@ _NAMES = {  # module -> the names that it provides
     "handlers.parameter_types": ("ParameterTypes",),
     "handlers.parameters": ("misfit", "takes_by_name"),
     "handlers.plugins.plugin_directory": ("PluginDirectory",),
-    "handlers.registry": ("qualified_name", "registered", "set_time_limit"),
+    "handlers.registry": ("registered",),
     "handlers.return_values": ("returns_none",),
     "retries": (
         "ATTEMPTS_MAX",
@@ -163,28 +150,24 @@ _NAMES = {  # module -> the names that it provides
         "retry_later_in",
         "stored_name",
     ),
-    "rpc.node_choice": ("NodeList",),
     "running.remote_workers.remote_workers": ("source_name_of",),
     "scheduling.capacity.snapshot": ("SLOT", "PoolState", "Profile", "Snapshot"),
     "running.remote_workers.access": ("Access",),
-    "running.remote_workers.grpc_options": ("CLIENT_OPTIONS", "MESSAGE_BYTES_MAX", "SERVER_OPTIONS"),
+    "running.remote_workers.grpc_options": (
+        "CLIENT_OPTIONS",
+        "CONNECT_TIMEOUT_MS",
+        "MESSAGE_BYTES_MAX",
+        "SERVER_OPTIONS",
+    ),
     "running.remote_workers.renewed_credentials": ("RenewedCredentials",),
     "running.remote_workers.tls_diagnosis": ("load_ssl_context",),
     "running.system.control_groups": ("ControlGroups",),
     "running.system.loopback": ("is_loopback",),
     "running.waiting": ("waiting_for_tasks",),
-    "running.worker_process.call_here": ("call_here", "run_batch_here", "run_batch_in_loop", "run_here", "run_in_loop"),
-    "running.worker_process.calls": (
-        "TaskHandedBack",
-        "TaskExpired",
-        "TaskWithdrawn",
-        "HandlerCall",
-        "TRACEBACK_CHARS_MAX",
-    ),
-    "running.worker_process.lazy_results": ("running_to_end", "unfinished_work"),
+    "running.worker_process.call_here": ("run_batch_here", "run_batch_in_loop", "run_here", "run_in_loop"),
+    "running.worker_process.calls": ("TaskExpired", "TaskWithdrawn", "TRACEBACK_CHARS_MAX"),
     "scheduling.lanes.handler_queue": ("CALL_BYTES_MAX",),
     "values": ("traces",),
-    "values.annotations": ("signature_of",),
     "values.encoding.canonical": ("canonical_arguments", "sort_key"),
     "values.encoding.payload": (
         "CallShape",
@@ -195,7 +178,7 @@ _NAMES = {  # module -> the names that it provides
         "model_refusal",
         "with_keyword",
     ),
-    "values.encoding.plain_values": ("DEPTH_MAX", "is_plain", "nearest_value", "require_bounded"),
+    "values.encoding.plain_values": ("DEPTH_MAX",),
     "values.encoding.time_zones": ("MARKER", "join_zones", "split_zones", "without_repairs"),
     "values.histogram": ("EDGES_S", "Histogram"),
     "values.key_sequence": ("key_runs", "pack_keys", "unpack_keys"),

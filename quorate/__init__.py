@@ -16,7 +16,7 @@ handlers, and `quorate.cluster` connects both to Kafka and to clients. Names are
 handlers loads neither gRPC nor Kafka nor Raft.
 """
 
-# Avoids importing `typing`, because the finder for the old package names may import this module at interpreter startup.
+# Avoids importing `typing`, which takes longer than the rest of this module.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _RELEASED_MODULE = "quorate.cluster.values.errors"
 
 
-# `QuorateError` cannot be the root. In released programs, `except QuorateError` would then swallow a handler's
+# `QuorateError` cannot be the root. In a handler, `except QuorateError` would then swallow its own
 # `RetryLater`, and a retry rule for it would also select timeouts and worker crashes.
 class QuorateBaseError(Exception):
     """Base class of all errors of clients, nodes, the outbox, the executor and the ledger.

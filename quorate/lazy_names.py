@@ -9,12 +9,12 @@ from typing import Any
 
 def lazy_names(namespace: dict[str, Any], names_by_module: Mapping[str, Sequence[str]]) -> Callable[[str], Any]:
     """Return the `__getattr__` of the package whose globals are `namespace`. Module names are relative to it."""
-    package = f"quorate.{namespace['__name__'].removeprefix('quorate.')}"  # a checkout can import it by its old name
+    package = namespace["__name__"]
     modules = {name: module for module, names in names_by_module.items() for name in names}
 
     def load(name: str) -> Any:
         if name not in modules:
-            raise AttributeError(f"module {namespace['__name__']!r} has no attribute {name!r}")
+            raise AttributeError(f"module {package!r} has no attribute {name!r}")
         found = namespace[name] = getattr(import_module(f"{package}.{modules[name]}"), name)
         return found
 

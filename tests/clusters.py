@@ -17,12 +17,14 @@ from quorate.cluster.local.local_cluster import LocalCluster
 from quorate.cluster.local.node_command import QUORATE
 from quorate.cluster.values.timings import DEFAULT_TIMINGS
 from tests import commands, shared_broker
+from tests.chaos.upgrades.versioned_node import ROOT, shared_release
 from tests.waiting import WITHIN_S, until
 
 PLACES = ("voters", "workers")  # the values of `handlers_on`
 WORKERS_TOKEN = "a token that only the tests know"
-REMOTE_WORKER = """
+RELEASED_WORKER = """
 import signal, sys
+sys.path.remove('')  # the working directory has today's code
 from quorate.executor.rpc import Access, RemoteWorker, read_token
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 with RemoteWorker({node!r}, {modules!r}, access=Access(token=read_token(None))) as worker:
@@ -101,15 +103,16 @@ class Cluster(LocalCluster):
     def start_worker(self, *nodes, options=(), **variables):
         """Start a worker without waiting for it. It is named `worker1` and so on, and logs to `worker.log`.
 
-        It connects to the API of any node, or else to the `--workers-listen` of `nodes`, in their order.
+        It connects to the API of any node, or else to the `--workers-listen` of one of `nodes`.
         """
         where = ("--node", ",".join(map(self.workers_addresses.get, nodes))) if nodes else ("--api", self.addresses)
         options = *where, "--name", f"worker{len(self.workers) + 1}", "--handlers", ",".join(self._handlers), *options
         return self._keep(commands.Command("worker", *options, **self._worker_process(variables)))
 
     def start_remote_worker(self, node="node1", **variables):
-        """Start a `RemoteWorker`, which has no session and runs its tasks under those of its node."""
-        program = REMOTE_WORKER.format(node=self.workers_addresses[node], modules=list(self._handlers))
+        """Start the Python worker of 0.7.0 that uses `workers.proto`, so that its tasks run under its node's session."""
+        program = RELEASED_WORKER.format(node=self.workers_addresses[node], modules=list(self._handlers))
+        variables["PYTHONPATH"] = os.pathsep.join(map(str, (shared_release("0.7"), ROOT)))
         return self._keep(commands.Program(program, **self._worker_process(variables)))
 
     def _worker_process(self, variables):

@@ -28,7 +28,7 @@ KINDS = {  # the longest matching path applies
     "contracts/runners/test_table.py": "unit",
     "matrix/test_frame.py": "unit",
     "matrix/test_simulated.py": "simulation",
-    "released/test_interface.py": "unit",
+    "released/test_manual_names.py": "unit",
 }
 _BY_PATH = {TESTS / path: kind for path, kind in KINDS.items()}
 

@@ -12,11 +12,11 @@ from tests.ledger_driver import Driver
 
 
 class World:
-    def __init__(self, count: int = 6, *, is_new_cluster: bool = True) -> None:
+    def __init__(self, count: int = 6) -> None:
         self.table, self.ledger = PartitionsTable(), Driver()
         self.ledger.machine, self.ledger.twin = LedgerMachine([self.table]), LedgerMachine([PartitionsTable()])
         self.ledger.open("operator")
-        self.template = NodeCondition(session=0, count=count, is_new_cluster=is_new_cluster)
+        self.template = NodeCondition(session=0, count=count)
         self.nodes: dict[str, NodeCondition] = {}
         self.holdings: dict[str, NodeGrants] = {}
         self.now = 0.0

@@ -11,9 +11,10 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from quorate.cluster.worker.node_list import NodeList
 from quorate.cluster.worker.worker import Worker
 from quorate.executor import Capacity, ExecutorStatistics, Handler, Lane, Outcome, Status, Task, encode_value
-from quorate.executor.internal_api import Access, NodeList, PoolState, Profile, Snapshot
+from quorate.executor.internal_api import Access, PoolState, Profile, Snapshot
 
 HANDLER = "light"
 RUN_S, SLOTS = 0.02, 2
@@ -56,9 +57,9 @@ class PretendingExecutor:
 def main(addresses: str, count: int) -> None:
     new_executor: Any = PretendingExecutor
     for number in range(count):
-        nodes = NodeList(addresses, Access(), insecure=False, spread=False)
+        nodes = NodeList(addresses, Access(), insecure=False)
         nodes.rotate(number % (addresses.count(",") + 1))
-        Worker(f"light{number}", nodes, Access(), new_executor, awaits_upgrade=True).start()
+        Worker(f"light{number}", nodes, Access(), new_executor).start()
     while True:
         due_s, end, tasks = _running.get()
         time.sleep(max(0.0, due_s - time.monotonic()))

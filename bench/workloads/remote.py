@@ -1,7 +1,8 @@
 """Runs no-op tasks in a remote worker or an HTTP service, each a separate process on this machine.
 
 The tasks come from a standalone executor: the part of a node that schedules tasks, used here without Kafka or Raft. A
-remote worker connects to it over gRPC. Run as a program, this module is the HTTP service, and prints its port.
+remote worker connects to it over gRPC. Run as a program, this module is the HTTP service, and prints its port. Given
+a node's address, it is the remote worker.
 """
 
 from __future__ import annotations
@@ -12,24 +13,29 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import count
+from queue import Empty, SimpleQueue
+
+import grpc
 
 from bench.workloads.standalone import StandaloneExecutor, standalone_executor
 from quorate.executor import Lane, of_services
+from quorate.executor.rpc import workers_pb2 as pb
+from quorate.executor.rpc import workers_pb2_grpc
 
 READY_S = 30.0
 SLOTS = 8  # tasks that the remote worker runs concurrently
+NOOP_S = 1e-6  # the run time that it reports, from which the executor learns that the tasks are short
 ANSWER = b"HTTP/1.1 204 No Content\r\n\r\n"
 END_OF_HEAD = b"\r\n\r\n"
 
 
 @contextmanager
 def grpc_worker(workers: int) -> Iterator[StandaloneExecutor]:
-    """Yield an executor that is served by one `quorate worker` process. `workers` is passed on to `Executor`."""
+    """Yield an executor that is served by one remote worker. `workers` is passed on to `Executor`."""
     standalone = StandaloneExecutor(Lane.CPU_SHORT, workers=workers)
     port = standalone.executor.listen("127.0.0.1:0")
-    node = f"127.0.0.1:{port}"
-    command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--slots", str(SLOTS)]
-    worker = subprocess.Popen([*command, "--handlers", "bench.handlers.noop_handlers"], stdout=subprocess.DEVNULL)
+    worker = subprocess.Popen([sys.executable, "-m", "bench.workloads.remote", f"127.0.0.1:{port}"])
     try:
         end_s = time.monotonic() + READY_S
         while "noop" not in standalone.executor.handlers:
@@ -59,6 +65,26 @@ def http_service(workers: int) -> Iterator[StandaloneExecutor]:
         service.wait()
 
 
+def _work(node: str) -> None:
+    """Act as a minimal worker of `workers.proto`, which reports each task as done."""
+    outgoing: SimpleQueue[pb.FromWorker] = SimpleQueue()
+    handlers = [pb.HandlerTerms(name="noop")]
+    outgoing.put(pb.FromWorker(hello=pb.WorkerHello(protocol=1, name="bench", slots=SLOTS, handlers=handlers)))
+
+    def messages() -> Iterator[pb.FromWorker]:
+        beats = count(1)
+        while True:
+            try:
+                yield outgoing.get(timeout=1.0)
+            except Empty:
+                yield pb.FromWorker(beat=pb.WorkerBeat(number=next(beats)))
+
+    serials = count(1)
+    for message in workers_pb2_grpc.WorkersStub(grpc.insecure_channel(node)).Work(messages()):  # type: ignore[no-untyped-call]
+        if ends := [pb.TaskEnd(number=task.number, wall_s=NOOP_S, cpu_s=NOOP_S) for task in message.run.tasks]:
+            outgoing.put(pb.FromWorker(ended=pb.TasksEnded(serial=next(serials), tasks=ends)))
+
+
 class _Service(asyncio.Protocol):
     """A minimal HTTP server for this benchmark's requests, which have a body of two bytes."""
 
@@ -83,4 +109,7 @@ async def _serve() -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run(_serve())
+    if len(sys.argv) > 1:
+        _work(sys.argv[1])
+    else:
+        asyncio.run(_serve())

@@ -34,6 +34,11 @@ class Broker:
     @classmethod
     def of(cls, url: str, options: Mapping[str, Any]) -> Self:
         """Read a connection's settings, and ignore the options of other transports. Raises `SettingsError`."""
+        if os.environ.get("QUORATE_CELERY_ALIAS") == "1":  # no worker of the imitation would take this process's calls
+            raise SettingsError(
+                "QUORATE_CELERY_ALIAS=1 asks for the imitation of Celery, which 0.8.0 has removed: follow the upgrade "
+                "steps in the changelog, and unset the variable"
+            )
         addresses = url.removeprefix(SCHEME).partition("/")[0]
         if "@" in addresses:
             raise SettingsError("the broker URL must not contain credentials: set QUORATE_TOKEN instead")

@@ -40,7 +40,7 @@ def report_ending(queued: QueuedTask, key: int, message: Message, error: str) ->
     try:
         raise WorkerLostError(f"Worker exited prematurely: {error}") if error else Terminated("SIGTERM")
     except (WorkerLostError, Terminated):
-        with _replaced(queued.task, reject_on_worker_lost=False):  # those attempts are used up
+        with replaced(queued.task, reject_on_worker_lost=False):  # those attempts are used up
             request.on_failure(ExceptionInfo())
 
 
@@ -68,14 +68,14 @@ class TaskCheck:
         request = queued.request(unpack(celery_message))
         result = ask(self.check, context, request.args, request.kwargs)
         if result.answer is Answer.DONE and queued.state(request.id) != states.SUCCESS:
-            with _replaced(task, run=lambda *args, **kwargs: None):
+            with replaced(task, run=lambda *args, **kwargs: None):
                 tracer = trace.build_tracer(task.name, task, hostname=request.hostname, app=queued.worker.app)
                 tracer(request.id, request.args, request.kwargs, vars(request._context))
         return result
 
 
 @contextmanager
-def _replaced(task: Any, **attributes: Any) -> Iterator[None]:
+def replaced(task: Any, **attributes: Any) -> Iterator[None]:
     """Change attributes of a Celery task for a while. Its process runs nothing else meanwhile."""
     before = {name: getattr(task, name) for name in attributes}
     vars(task).update(attributes)

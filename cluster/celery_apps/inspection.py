@@ -7,7 +7,6 @@ Each node with a Celery application, its own or that of its workers, is one Cele
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from functools import cached_property
 from itertools import chain, islice
 from typing import Any
@@ -18,7 +17,6 @@ from kombu.utils import json
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.messages import Message, handler_of, split_handler, unpack
 from quorate.cluster.client.client import Client
-from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import CELERY_MESSAGE, TaskState
 from quorate.cluster.values.views import NodeView, UnfinishedView
 from quorate.executor import decode_arguments
@@ -44,10 +42,8 @@ def message_of(arguments: bytes | None) -> Message | None:
 
 
 def celery_workers(client: Client) -> dict[str, Sequence[str]]:
-    """Return the queues of each `celery worker`, by name. Nodes before 0.7 have none, and refuse the call."""
-    with suppress(Refused):
-        return {worker.name: worker.queues for worker in client.workers() if worker.queues and worker.node}
-    return {}
+    """Return the queues of each `celery worker`, by name."""
+    return {worker.name: worker.queues for worker in client.workers() if worker.queues and worker.node}
 
 
 class Inspection:

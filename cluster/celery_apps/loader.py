@@ -11,8 +11,6 @@ from quorate.cluster.values.errors import SettingsError
 
 
 def load() -> None:
-    if os.environ.get("QUORATE_CELERY_ALIAS") == "1":
-        raise SettingsError("--celery-app runs the real Celery, which QUORATE_CELERY_ALIAS=1 hides: unset the variable")
     if find_spec("celery") is None:
         raise SettingsError("--celery-app needs Celery: pip install 'quorate[celery]'")
     from quorate.cluster.celery_apps.worker import start

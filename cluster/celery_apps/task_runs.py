@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import time
 from collections.abc import Callable, Sequence
@@ -21,21 +20,10 @@ from quorate.cluster.celery_apps.messages import IS_DUPLICATE, OPTIONS, Message,
 from quorate.cluster.celery_apps.publishing import intercept
 from quorate.cluster.celery_apps.time_limits import HardTimeLimit, time_limits
 from quorate.cluster.values.celery_endings import RECORDED
-from quorate.cluster.values.celery_revocations import NOT_REVOKED, REVOKED, revocations_of
-from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.celery_revocations import REVOKED
+from quorate.cluster.values.errors import Refused
 from quorate.executor import Context, Guarantee, RetryLater
-from quorate.executor.internal_api import (
-    ForeignError,
-    TaskExpired,
-    TaskHandedBack,
-    TaskWithdrawn,
-    class_names,
-    logged_alias,
-)
-
-REFUSED_PAUSE_S = 1.0  # between calls that the cluster refuses
-
-_log = logging.getLogger(__name__)
+from quorate.executor.internal_api import ForeignError, TaskExpired, TaskWithdrawn, class_names, logged_alias
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +78,7 @@ class TaskRun:
         is_duplicate = self._message["properties"].get(IS_DUPLICATE)
         if is_duplicate and self._queued.state(self._message["headers"]["id"]) in states.READY_STATES:
             return  # the original had the same ID, and keeps its result
-        is_revoked, request = is_duplicate or self._is_revoked(), self._decode()
+        is_revoked, request = is_duplicate or self._context.metadata == REVOKED, self._decode()
         if is_revoked:
             state.revoked.add(request.id)
         try:
@@ -113,20 +101,6 @@ class TaskRun:
             self._retry(self._next)
         if self._error is not None and not isinstance(self._error, Ignore | Retry):
             self._fail(self._error)
-
-    def _is_revoked(self) -> bool:
-        """Return the node's verdict. Nodes of version 0.6 send none, so the cluster's API is asked instead."""
-        if self._context.metadata in (REVOKED, NOT_REVOKED):
-            return self._context.metadata == REVOKED
-        try:
-            return any(map(self._queued.broker.client.find_unique, revocations_of(self._message)))
-        except Unavailable as error:
-            _log.warning("task %d was not started, because it may be revoked: %s", self._context.key, error)
-            raise TaskHandedBack(str(error)) from None
-        except Refused as error:
-            _log.error("task %d was not started, because this worker needs an API token: %s", self._context.key, error)
-            time.sleep(REFUSED_PAUSE_S)
-            raise TaskHandedBack(str(error)) from None
 
     def _decode(self) -> Any:
         try:

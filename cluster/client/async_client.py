@@ -39,7 +39,6 @@ from quorate.cluster.client.submitting.new_tasks import (
 from quorate.cluster.client.submitting.submit_errors import accepted, warning_category
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
-from quorate.cluster.compat.obsolete_methods import AsyncObsoleteMethods
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, OutputView, Submitted, TaskStatus
 from quorate.cluster.values.views import (
@@ -69,7 +68,7 @@ from quorate.cluster.values.views import (
 from quorate.executor import Call, Context, decode_value
 
 
-class AsyncClient(AsyncObsoleteMethods, ClientState):
+class AsyncClient(ClientState):
     """The asyncio version of `Client`, with the same constructor arguments, methods and errors.
 
     ```python

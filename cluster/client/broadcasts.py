@@ -17,7 +17,6 @@ from functools import partial
 from weakref import WeakSet
 
 from quorate.cluster.client.api_access import api_access
-from quorate.cluster.rpc.caller_errors import Unsupported
 from quorate.cluster.rpc.channel import Channels
 from quorate.cluster.rpc.liveness import CALL_PATIENCE_S
 from quorate.cluster.values import broadcasts
@@ -54,7 +53,7 @@ class Broadcasts:
         self._watchers = 0  # pending polls, which would return if `_known` became outdated
 
     def publish(self, messages: Sequence[Broadcast]) -> frozenset[str]:
-        """Send messages to their listeners. They are dropped if the nodes are too old for broadcasts.
+        """Send messages to their listeners.
 
         Returns:
             The channels that have a listener anywhere in the cluster.
@@ -95,23 +94,19 @@ class Broadcasts:
         return self._call(address, broadcasts.PUBLISH, request, CALL_S)
 
     def _on_any_node(self, call: Callable[[str], Answer]) -> Answer:
-        """Try `call` on each node, from the current one. Return `_NO_ANSWER` if all that answer are too old."""
-        errors: list[QuorateError] = []
+        """Try `call` on each node, from the current one."""
+        errors: list[Unavailable] = []
         first = self._addresses.index(self._address)
         order = self._addresses[first:] + self._addresses[:first]
         for address, successor in zip(order, order[1:] + order[:1], strict=True):
             try:
                 return call(address)
-            except (Unavailable, Unsupported) as error:
+            except Unavailable as error:
                 errors.append(error)
             with self._lock:
                 if self._address == address:  # otherwise another thread has moved on already
                     self._address, self._known, self._known_s = successor, _NO_ANSWER, -math.inf
-        if not any(isinstance(error, Unsupported) for error in errors):
-            raise Unavailable(f"no node accepts broadcasts: {'; '.join(map(str, errors))}")
-        with self._lock:
-            self._known, self._known_s = _NO_ANSWER, time.monotonic()
-        return _NO_ANSWER
+        raise Unavailable(f"no node accepts broadcasts: {'; '.join(map(str, errors))}")
 
     def _call(self, address: str, method: str, request: object, timeout_s: float) -> Answer:
         with self._lock:
@@ -184,8 +179,6 @@ class Listener:
         deadline = time.monotonic() + timeout_s
         while not self._is_closed:
             answer = self._connection._on_any_node(partial(self._poll, deadline))
-            if answer is _NO_ANSWER:
-                time.sleep(_wait_s(deadline))
             if answer.messages or time.monotonic() >= deadline:
                 return answer.messages
         return []
@@ -217,7 +210,7 @@ class Listener:
     def _poll(self, deadline: float, address: str) -> Answer:
         if self._address != address or self not in self._connection._listeners:
             self._register(address)
-        wait_s = _wait_s(deadline)
+        wait_s = min(max(0.0, deadline - time.monotonic()), POLL_S_MAX)
         with self._connection._watching() as revision:
             request = Receive(self._request(address), revision, wait_s)
             answer = self._connection._call(address, broadcasts.RECEIVE, request, wait_s + CALL_S)
@@ -232,10 +225,6 @@ class Listener:
                 self._name, self._address = secrets.token_hex(12), ""
             name = f"{self._name}-{self._moves + (address != self._address)}"
             return Subscribe(name, self._revision, self._subscriptions, self._is_closed)
-
-
-def _wait_s(deadline: float) -> float:
-    return min(max(0.0, deadline - time.monotonic()), POLL_S_MAX)
 
 
 _instances: WeakSet[Broadcasts] = WeakSet()

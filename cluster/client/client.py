@@ -38,7 +38,6 @@ from quorate.cluster.client.submitting.new_tasks import (
 from quorate.cluster.client.submitting.submit_errors import accepted, warning_category
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
-from quorate.cluster.compat.obsolete_methods import ObsoleteMethods
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, Submitted, TaskStatus
 from quorate.executor import Call, Context, decode_value
@@ -49,7 +48,7 @@ R = TypeVar("R")
 Leading = TypeVarTuple("Leading")  # the parameters before a final `context`, which type checkers cannot verify
 
 
-class Client(MemberMethods, ControlMethods, TaskMethods, ObsoleteMethods):
+class Client(MemberMethods, ControlMethods, TaskMethods):
     """A blocking, thread-safe client that submits tasks, fetches results and administers a cluster.
 
     ```python

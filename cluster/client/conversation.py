@@ -197,7 +197,7 @@ class Conversation:
         yield from self._wait(keys, timeout_s, with_result=False)
 
     def _wait(self, keys: Sequence[int], timeout_s: float, *, with_result: bool) -> Steps[list[TaskStatus]]:
-        """Return the statuses that the node has added to its answers. Nodes before 0.4 add none."""
+        """Return the statuses that the node has added to its answers."""
         deadline, statuses = self.clock() + timeout_s, list[TaskStatus]()
         unfinished = list(dict.fromkeys(keys))
         while unfinished:

@@ -17,7 +17,7 @@ from quorate.cluster.client.call_parts import key_parts
 from quorate.cluster.client.conversation import ATTEMPT_S, Conversation, Steps
 from quorate.cluster.client.submitting.new_tasks import Arguments, new_task
 from quorate.cluster.rpc.liveness import REPORT_PATIENCE_S
-from quorate.cluster.rpc.operator_calls import CALLS, OF_TENANT, request_of, value_of
+from quorate.cluster.rpc.operator_calls import CALLS, request_of, value_of
 from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.task import Cancellation, OutputView
@@ -43,11 +43,6 @@ DEAD_TASKS_PER_CALL = 1000
 SETTLED_TASKS_PER_CALL = 4000  # each call connects to Kafka, and waits for it and for the ledger twice
 
 Answer = TypeVar("Answer")
-
-
-def _name(call: str, tenant: str) -> str:
-    """Return the name of the RPC for a request that may be restricted to a tenant."""
-    return call + OF_TENANT if tenant else call
 
 
 class OperatorConversation(Conversation):
@@ -107,12 +102,12 @@ class OperatorConversation(Conversation):
     ) -> Steps[DeadPage]:
         """Return one page of the tasks in the dead-letter queue that match the filter `chosen`."""
         fields = {"filter": chosen, "cursor": cursor, "limit": DEAD_TASKS_PER_CALL}
-        return self.ask(_name("Dead", chosen.tenant), timeout_s, with_arguments=with_arguments, newest=newest, **fields)
+        return self.ask("Dead", timeout_s, with_arguments=with_arguments, newest=newest, **fields)
 
     def settle_dead(self, verb: str, chosen: DeadFilter, cursor: str, who: str, timeout_s: float) -> Steps[SettledPage]:
         """Retry or discard one page of dead tasks. An unanswered call is safe to repeat."""
         fields = {"filter": chosen, "cursor": cursor, "limit": SETTLED_TASKS_PER_CALL}
-        return self.ask(_name("SettleDead", chosen.tenant), timeout_s, verb=verb, who=who, **fields)
+        return self.ask("SettleDead", timeout_s, verb=verb, who=who, **fields)
 
     def retry_dead(self, key: int, arguments: Arguments, who: str, timeout_s: float) -> Steps[int]:
         """Retry a dead task with other arguments, and return the new key."""
@@ -150,11 +145,11 @@ class OperatorConversation(Conversation):
 
     def limits(self, with_tenants: bool, tenant: str, timeout_s: float) -> Steps[LimitsView]:
         """Return the limits that are in effect."""
-        return self.ask(_name("Limits", tenant), timeout_s, with_tenants=with_tenants, tenant=tenant)
+        return self.ask("Limits", timeout_s, with_tenants=with_tenants, tenant=tenant)
 
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:
         """Return one page of recently finished runs."""
-        return self.ask(_name("History", chosen.tenant), timeout_s, filter=chosen, cursor=cursor, limit=limit)
+        return self.ask("History", timeout_s, filter=chosen, cursor=cursor, limit=limit)
 
     def explain(
         self, key: int, utc_offset_s: int, timeout_s: float, with_dependents: bool = False

@@ -55,7 +55,7 @@ def new_schedule(
     expires_s: float = 0.0,
     **options: Any,
 ) -> Schedule:
-    """Build a schedule for `ScheduleCalls.add_made`. The parameters are those of `ScheduleCalls.add`.
+    """Build a schedule. The parameters are those of `ScheduleCalls.add`.
 
     Raises:
         Refused: The arguments cannot be serialized, or a time or duration is invalid.
@@ -169,16 +169,7 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
             Refused: The handler is unknown, the arguments or options are invalid, or a different schedule has this name
                 and `replace` is not set.
         """
-        return self.add_made(new_schedule(name, handler, arguments, **options), replace=replace, who=who)
-
-    def add_made(self, schedule: Schedule, *, replace: bool = False, who: str | None = None) -> bool:
-        """Create a schedule that was built by `new_schedule`. See `add` for the result and errors. For internal use.
-
-        Args:
-            schedule: The schedule.
-            replace: Replace an existing schedule that has this name and a different definition.
-            who: The name to record for the change. The default is `user@host`.
-        """
+        schedule = new_schedule(name, handler, arguments, **options)
         added: bool = self._add(schedule, replace, who)
         return added
 
@@ -265,10 +256,7 @@ class AsyncScheduleCalls(_ScheduleCallsBase[Handle]):
         **options: Unpack[ScheduleOptions],
     ) -> bool:
         """Create a schedule. See `ScheduleCalls.add`."""
-        return await self.add_made(new_schedule(name, handler, arguments, **options), replace=replace, who=who)
-
-    async def add_made(self, schedule: Schedule, *, replace: bool = False, who: str | None = None) -> bool:
-        """Create a schedule that was built by `new_schedule`. See `ScheduleCalls.add_made`. For internal use."""
+        schedule = new_schedule(name, handler, arguments, **options)
         added: Awaitable[bool] = self._add(schedule, replace, who)
         return await added
 

@@ -7,15 +7,16 @@ imported, so neither can make a process load other code.
 from __future__ import annotations
 
 import inspect
+import os
 from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
+import django
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules
 
 from quorate.cluster.django_tasks import api
-from quorate.cluster.django_tasks.django_setup import set_up
 from quorate.cluster.django_tasks.task_run import TaskRun
 from quorate.executor import Context, HandlerError, Retry, TaskDied, handler
 from quorate.executor.internal_api import DEATHS
@@ -93,7 +94,8 @@ def declare(task: Any, defaults: Mapping[str, Any]) -> None:
 
 def load_tasks() -> None:
     """Set up Django if necessary, and import the `tasks` module of every installed app."""
-    set_up()
+    if os.environ.get("DJANGO_SETTINGS_MODULE") and not apps.ready and not apps.app_configs:
+        django.setup()
     if not apps.ready:
         raise ImproperlyConfigured("Django is not set up: set DJANGO_SETTINGS_MODULE to load the project's tasks")
     autodiscover_modules("tasks")

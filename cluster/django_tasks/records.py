@@ -86,7 +86,7 @@ def to_stored(value: Any, depth: int = 0) -> Any:
     """Convert the parts of a JSON value that a payload cannot hold. Raises `TypeError` if two keys become one.
 
     A key that is None, a bool or a float becomes its JSON text. An integer of more than 64 bits becomes a `Decimal`,
-    which Django rejects as a value, so `from_stored` can reverse that and a worker of version 0.3 fails the task.
+    which Django rejects as a value, so `from_stored` can reverse that.
     """
     if depth > DEPTH_MAX:
         return value

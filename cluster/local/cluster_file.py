@@ -27,7 +27,7 @@ LOG_TAIL_BYTES = 4096
 SHELL_FILE = "cluster.env"
 
 NodeState = dict[str, Any]
-# Defaults for fields that older files lack.
+# Defaults for fields that the files of 0.1 to 0.6 may lack.
 FIELD_DEFAULTS = {
     "guarantee": Guarantee.AT_LEAST_ONCE.value,
     "result_ttl_s": RESULT_TTL_S,

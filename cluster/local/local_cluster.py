@@ -400,7 +400,6 @@ class LocalCluster:
         # Our own broker has no authentication, so QUORATE_KAFKA_* settings for another broker would lock the nodes out.
         without_kafka = {name: value for name, value in os.environ.items() if not name.startswith(ENVIRONMENT)}
         inherited = without_kafka if state["own_broker"] else os.environ
-        # These are environment variables because a node of an earlier release would reject flags that it does not know.
         local = {"QUORATE_NO_ROLLBACK": "1", "QUORATE_API": ",".join(peer["api"] for peer in state["nodes"])}
         is_worker = node in state["worker_programs"]
         command = worker_command(state, node) if is_worker else node_command(state, node, self._take_over_topics)

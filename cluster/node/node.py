@@ -19,11 +19,10 @@ from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.members.node_news import NodeNews, encode_news
-from quorate.cluster.node.members.remote_lease_marker import RemoteLeaseMarker
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.parts.parts import Parts
 from quorate.cluster.node.recovery.founding import voters_to_join
-from quorate.cluster.node.recovery.markers import why_outdated
+from quorate.cluster.node.recovery.markers import RemoteLeaseMarker, why_outdated
 from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable

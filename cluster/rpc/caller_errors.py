@@ -31,10 +31,6 @@ class TimedOut(Unavailable):
     """A node has sent no response by the deadline, not even an error."""
 
 
-class Unsupported(Refused):
-    """A node's version does not have the call."""
-
-
 def timed_out(address: str) -> TimedOut:
     return TimedOut(f"{address} did not answer in time")
 
@@ -73,7 +69,7 @@ def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after_s is not None:
         return Exhausted(details, retry_after_s=retry_after_s)
     if code is grpc.StatusCode.UNIMPLEMENTED:
-        return Unsupported(f"{address} runs a version that does not support this call: upgrade it, or use another node")
+        return Refused(f"{address} runs a version that does not support this call: upgrade it, or use another node")
     if code in REFUSED_CODES:
         return Refused(details)
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:

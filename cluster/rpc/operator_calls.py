@@ -139,8 +139,6 @@ _TABLE = (
     OperatorCall("Members", "members", MemberView, "members", is_list=True, role=Role.READ),
     _member_change("AddMember", "add_member"),
     _member_change("RemoveMember", "remove_member"),
-    OperatorCall("FinishUpgrade", "finish_upgrade", None, "excluded", is_list=True, is_change=True),
-    # This report that a node has stopped needs only the lowest role, because the receiving node verifies it.
     OperatorCall("SessionEnded", "session_ended", role=Role.READ, check=_member),
     OperatorCall("Machine", "machine", MachineView, attempt_s=SCAN_S, role=Role.READ),
     OperatorCall("LedgerFiles", "ledger_files", LedgerFiles),
@@ -188,9 +186,8 @@ _TABLE = (
     OperatorCall("Unfinished", "unfinished", UnfinishedPage, attempt_s=SCAN_S, role=Role.READ),
     OperatorCall("RunNow", "run_now", RunNowView, "tasks", is_list=True, attempt_s=SCAN_S, is_change=True, check=_keys),
 )
-# A node before 0.5 would ignore the `tenant` of these calls. Such a request uses a second name, which that node refuses.
-OF_TENANT = "OfTenant"
-_OF_TENANT = [replace(call, name=call.name + OF_TENANT) for call in _TABLE if call.name + OF_TENANT in METHODS]
+# Clients of 0.7 use these names for a request that has a `tenant`. Version 0.9 need not serve them.
+_OF_TENANT = [replace(call, name=name) for call in _TABLE if (name := f"{call.name}OfTenant") in METHODS]
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in (*_TABLE, *_OF_TENANT)}
 _APPLICATION_ROLES = {
     **dict.fromkeys(("Submit", "Reserve", "Cancel", "Broadcast"), Role.SUBMIT),

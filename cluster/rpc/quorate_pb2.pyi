@@ -337,7 +337,7 @@ class PeerView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., connected: _Optional[bool] = ..., round_trip_ms: _Optional[float] = ...) -> None: ...
 
 class ViewResponse(_message.Message):
-    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "upgrade_waits_for", "problems", "start_errors", "disconnected_handlers", "workers", "cluster_id")
+    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "problems", "start_errors", "disconnected_handlers", "workers", "cluster_id")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -368,7 +368,6 @@ class ViewResponse(_message.Message):
     DRAIN_FIELD_NUMBER: _ClassVar[int]
     WHY_NOT_READY_FIELD_NUMBER: _ClassVar[int]
     LEDGER_LOST_MS_FIELD_NUMBER: _ClassVar[int]
-    UPGRADE_WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     PROBLEMS_FIELD_NUMBER: _ClassVar[int]
     START_ERRORS_FIELD_NUMBER: _ClassVar[int]
     DISCONNECTED_HANDLERS_FIELD_NUMBER: _ClassVar[int]
@@ -397,13 +396,12 @@ class ViewResponse(_message.Message):
     drain: str
     why_not_ready: str
     ledger_lost_ms: int
-    upgrade_waits_for: _containers.RepeatedScalarFieldContainer[str]
     problems: _containers.RepeatedCompositeFieldContainer[ProblemView]
     start_errors: _containers.RepeatedScalarFieldContainer[str]
     disconnected_handlers: _containers.RepeatedScalarFieldContainer[str]
     workers: _containers.RepeatedCompositeFieldContainer[WorkerView]
     cluster_id: str
-    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., upgrade_waits_for: _Optional[_Iterable[str]] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ..., cluster_id: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ..., cluster_id: _Optional[str] = ...) -> None: ...
 
 class ProblemView(_message.Message):
     __slots__ = ("about", "action", "reason", "sentence", "is_wrong")
@@ -507,18 +505,6 @@ class ChangeMemberResponse(_message.Message):
     GROUP_FIELD_NUMBER: _ClassVar[int]
     group: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, group: _Optional[_Iterable[str]] = ...) -> None: ...
-
-class FinishUpgradeRequest(_message.Message):
-    __slots__ = ("who",)
-    WHO_FIELD_NUMBER: _ClassVar[int]
-    who: str
-    def __init__(self, who: _Optional[str] = ...) -> None: ...
-
-class FinishUpgradeResponse(_message.Message):
-    __slots__ = ("excluded",)
-    EXCLUDED_FIELD_NUMBER: _ClassVar[int]
-    excluded: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, excluded: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SessionEndedRequest(_message.Message):
     __slots__ = ("node", "session")

@@ -65,11 +65,6 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberResponse.FromString,
                 _registered_method=True)
-        self.FinishUpgrade = channel.unary_unary(
-                '/quorate.v1.Quorate/FinishUpgrade',
-                request_serializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeRequest.SerializeToString,
-                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeResponse.FromString,
-                _registered_method=True)
         self.SessionEnded = channel.unary_unary(
                 '/quorate.v1.Quorate/SessionEnded',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.SessionEndedRequest.SerializeToString,
@@ -330,12 +325,6 @@ class QuorateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
-    def FinishUpgrade(self, request, context):
-        """Missing associated documentation comment in .proto file."""
-        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
-        context.set_details('Method not implemented!')
-        raise NotImplementedError('Method not implemented!')
-
     def SessionEnded(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -549,7 +538,7 @@ class QuorateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeadOfTenant(self, request, context):
-        """Use these names for a request that has a `tenant`. A node before 0.5 would ignore that field, but refuses them.
+        """Deprecated names of Dead, SettleDead, History and Limits, which clients of 0.7 use. Version 0.9 will remove them.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -625,11 +614,6 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.RemoveMember,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.ChangeMemberResponse.SerializeToString,
-            ),
-            'FinishUpgrade': grpc.unary_unary_rpc_method_handler(
-                    servicer.FinishUpgrade,
-                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeRequest.FromString,
-                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeResponse.SerializeToString,
             ),
             'SessionEnded': grpc.unary_unary_rpc_method_handler(
                     servicer.SessionEnded,
@@ -1097,33 +1081,6 @@ class Quorate:
             '/quorate.v1.Quorate/RemoveMember',
             cluster_dot_rpc_dot_quorate__pb2.ChangeMemberRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.ChangeMemberResponse.FromString,
-            options,
-            channel_credentials,
-            insecure,
-            call_credentials,
-            compression,
-            wait_for_ready,
-            timeout,
-            metadata,
-            _registered_method=True)
-
-    @staticmethod
-    def FinishUpgrade(request,
-            target,
-            options=(),
-            channel_credentials=None,
-            call_credentials=None,
-            insecure=False,
-            compression=None,
-            wait_for_ready=None,
-            timeout=None,
-            metadata=None):
-        return grpc.experimental.unary_unary(
-            request,
-            target,
-            '/quorate.v1.Quorate/FinishUpgrade',
-            cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeRequest.SerializeToString,
-            cluster_dot_rpc_dot_quorate__pb2.FinishUpgradeResponse.FromString,
             options,
             channel_credentials,
             insecure,

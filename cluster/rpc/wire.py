@@ -12,8 +12,6 @@ from typing import Any
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.mirror import fill, read
-from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE
-from quorate.cluster.values.refusals import DEBOUNCING_NEEDS_UPGRADE
 from quorate.cluster.values.similar_tasks import SimilarTasks, has_prefix
 from quorate.cluster.values.task import TASK_OPTIONS, Cancellation, NewTask, Submitted, TaskState, TaskStatus
 from quorate.executor.internal_api import MARKER, join_zones, split_zones
@@ -22,9 +20,6 @@ from quorate.executor.internal_api import MARKER, join_zones, split_zones
 RETRY_AFTER = "retry-after-s"
 KEYS_MAX = 8192  # task IDs per Reserve call; a fast client uses this many in a few seconds
 TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread is busy with one caller
-# A node before 0.4 ignores `debounce_key`. This prefix makes the priority invalid for it, so that it refuses the task.
-DEBOUNCED_PREFIX = "debounced/"
-AFTER_PREFIX = "after/"  # the same for `after` and a node before 0.5
 
 
 # The names of the task options, their defaults, and the values that protobuf returns for them when they are unset.
@@ -71,10 +66,6 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True):
                 if value != default:
                     setattr(one, name, value)
-            if task.debounce_key:
-                one.priority = DEBOUNCED_PREFIX + task.priority
-            elif task.after:
-                one.priority = AFTER_PREFIX + task.priority
     return request
 
 
@@ -104,10 +95,8 @@ def task_from_message(message: pb.NewTask) -> NewTask:
             is_key_known=message.is_key_known,
         )
     values = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
-    if message.debounce_key:
-        values["priority"] = values["priority"].removeprefix(DEBOUNCED_PREFIX)
-    elif message.after:
-        values["priority"] = values["priority"].removeprefix(AFTER_PREFIX)
+    # Clients of 0.7 put these prefixes on the priority. Version 0.9 need not accept them.
+    values["priority"] = values["priority"].removeprefix("debounced/").removeprefix("after/")
     return NewTask(
         handler=message.handler,
         arguments=arguments,
@@ -138,10 +127,6 @@ def submitted_to_message(answers: Iterable[Submitted]) -> pb.SubmitResponse:
 def submitted_from_message(message: pb.Submitted) -> Submitted:
     if not message.code:
         return Submitted(key=message.key, was_bound=message.was_bound, warning=message.warning)
-    if message.error.startswith(f"priority '{DEBOUNCED_PREFIX}"):
-        return Submitted(key=message.key, error=DEBOUNCING_NEEDS_UPGRADE, code="unavailable")
-    if message.error.startswith(f"priority '{AFTER_PREFIX}"):
-        return Submitted(key=message.key, error=AFTER_NEEDS_UPGRADE, code="unavailable")
     return Submitted(
         key=message.key,
         error=message.error,
@@ -161,7 +146,7 @@ def status_to_message(value: TaskStatus) -> pb.TaskStatus:
 
 
 def status_from_message(message: pb.TaskStatus) -> TaskStatus:
-    """Return the status in a message. Nodes send a dead task's traceback in `error`, where older clients expect it."""
+    """Return the status in a message. A dead task's `error` field also holds its traceback, after the first line."""
     if message.state == _DONE and not message.HasField("description"):
         result = join_zones(message.result, message.zones) if message.HasField("result") else None
         return TaskStatus(key=message.key, state=TaskState.DONE, result=result, is_result_gone=message.is_result_gone)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
+from typing import Any, Protocol
 
 import grpc
 
@@ -13,15 +13,29 @@ from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.rpc import quorate_pb2_grpc
 from quorate.cluster.server.broadcast_service import broadcast_service
 from quorate.cluster.server.call_threads import CallThreads
-from quorate.cluster.server.deferred_waits import DeferredWaits, WhenFinished
+from quorate.cluster.server.deferred_waits import DeferredWaits
 from quorate.cluster.server.guard import Guard, Refusal
-from quorate.cluster.server.health import health_service
 from quorate.cluster.server.servicer import Servicer
 from quorate.cluster.server.submit_server import SubmitServer
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor.internal_api import SERVER_OPTIONS
 
 THREADS = 32
+SERVING, NOT_SERVING = b"\x08\x01", b"\x08\x02"  # HealthCheckResponse: field 1, a number
+SERVICE = "quorate.v1.Quorate"
+
+
+class RunningNode(Protocol):
+    """The members of `Node` that a replacement for it, as in a test, need not have."""
+
+    @property
+    def broadcasts(self) -> BroadcastRelay: ...
+
+    def await_majority(self, timeout_s: float) -> None: ...
+
+    def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None: ...
+
+    def worker_service(self, authorize: Callable[[Any], Refusal | None]) -> Any: ...
 
 
 class ApiServer:
@@ -34,10 +48,8 @@ class ApiServer:
         guard: The TLS and token settings. By default there are none.
         submits_at: The `host:port` to bind for the submit port, and the port number to advertise to clients (0 for the
             port that was bound). None disables the submit port.
-        await_majority: Waits for a Raft quorum, given a timeout, before an operator's change. None without Raft.
-        when_finished: The node's method of that name. Without it, each waiting call occupies a thread.
-        worker_service: The node's method of that name, or None to accept no workers.
-        broadcasts: The node's attribute of that name, or None to serve no broadcasts.
+        node: The same object as `api`, if that is a real node. Without it, there are no workers and no broadcasts,
+            an operator's change does not wait for a quorum, and each waiting call occupies a thread.
     """
 
     def __init__(
@@ -47,27 +59,23 @@ class ApiServer:
         is_ready: Callable[[], bool] = lambda: True,
         guard: Guard | None = None,
         submits_at: tuple[str, int] | None = None,
-        await_majority: Callable[[float], None] | None = None,
-        when_finished: WhenFinished | None = None,
-        worker_service: Callable[[Callable[[Any], Refusal | None]], Any] | None = None,
-        broadcasts: BroadcastRelay | None = None,
+        node: RunningNode | None = None,
     ) -> None:
         self._address = address
         self._guard = guard or Guard()
         self._threads = CallThreads(THREADS)
         self._health_thread = ThreadPoolExecutor(1, "quorate-health")
-        self._servicer = Servicer(api, await_majority)
+        self._servicer = Servicer(api, None if node is None else node.await_majority)
         interceptors = self._guard.interceptors  # the token check comes first
-        if when_finished is not None:
-            interceptors.append(DeferredWaits(self._servicer, when_finished, self._threads))
+        if node is not None:
+            interceptors.append(DeferredWaits(self._servicer, node.when_finished, self._threads))
         # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
         self._server = grpc.server(self._threads, options=SERVER_OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]
         self._server.add_generic_rpc_handlers((health_service(is_ready, self._health_thread),))
-        if worker_service is not None:
-            self._server.add_generic_rpc_handlers((worker_service(self._guard.worker_refusal),))
-        if broadcasts is not None:
-            self._server.add_generic_rpc_handlers((broadcast_service(broadcasts, self._guard),))
+        if node is not None:
+            self._server.add_generic_rpc_handlers((node.worker_service(self._guard.worker_refusal),))
+            self._server.add_generic_rpc_handlers((broadcast_service(node.broadcasts, self._guard),))
         self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)
 
     def start(self) -> None:
@@ -96,3 +104,20 @@ class ApiServer:
         self._server.stop(grace_s).wait(grace_s + 1.0)
         self._health_thread.shutdown(wait=False, cancel_futures=True)
         self._threads.shutdown()
+
+
+def health_service(is_ready: Callable[[], bool], thread: ThreadPoolExecutor) -> grpc.GenericRpcHandler[bytes, bytes]:
+    """Return the standard gRPC health service, which reports readiness for the whole server and for `SERVICE`.
+
+    It runs in `thread`, because a check that waited behind slow API calls would make a busy node look dead. Its two
+    messages have one field each and are encoded here, because the official package would constrain protobuf's version.
+    """
+
+    def check(request: bytes, context: grpc.ServicerContext) -> bytes:
+        if request[2:] not in (b"", SERVICE.encode()):  # HealthCheckRequest: field 1, a length-prefixed string
+            context.abort(grpc.StatusCode.NOT_FOUND, f"unknown service: use {SERVICE} or an empty name")
+        return SERVING if is_ready() else NOT_SERVING
+
+    check.experimental_thread_pool = thread  # type: ignore[attr-defined]
+    handler = grpc.unary_unary_rpc_method_handler(check)  # without serializers, so messages are raw bytes
+    return grpc.method_handlers_generic_handler("grpc.health.v1.Health", {"Check": handler})

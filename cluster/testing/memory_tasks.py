@@ -48,8 +48,7 @@ from quorate.cluster.node.ordering.bursts import BurstTable
 from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.retries.retry_record import RetryPlanner, encode_copy, last_error, last_traceback, setbacks_of
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
-from quorate.cluster.node.task_status.claim_status import STATES, claimed_status, ended_status
-from quorate.cluster.node.task_status.counts import task_counts
+from quorate.cluster.node.task_status.claim_status import STATES, claimed_status, ended_status, task_counts
 from quorate.cluster.testing.delivery import Delivery, StoreInstruction
 from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.dependencies import dependencies_of

@@ -19,7 +19,6 @@ from quorate.executor.internal_api import key_runs, pack_keys
 AFTER_KEYS_MAX = 1_000_000
 AFTER_RUNS_MAX = 100_000  # each look at a dependent costs about a microsecond per run
 NESTING_MAX = 8
-AFTER_NEEDS_UPGRADE = "after is not available until all nodes run version 0.5 or later"
 
 
 class RunIf(enum.StrEnum):

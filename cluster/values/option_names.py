@@ -18,7 +18,7 @@ OPTIONS = {one.name for one in TASK_OPTIONS} - {"at_ms"} | {"at", "unique_scope"
 SUBMIT_KEYWORDS = frozenset(  # the options that `Client.submit` accepts with a handler's name
     {"kind", "unique", "unique_for_s", "guarantee", "delay_s", "at", "when_due", "expires_s"}
 )
-# These were not options in version 0.1, so as keywords of `submit` they are still passed to the handler.
+# These options are set only with `Client.options`. As keywords of `submit`, they are passed to the handler.
 NOT_SUBMIT_KEYWORDS = {
     "unique_scope",
     "tenant",

@@ -43,8 +43,6 @@ PREDECESSOR_FAILED = "the task was not submitted, because an earlier task with i
 TENANT_DIGEST_BYTES = 8  # among a million tenants, the chance that any two share a queue is about 1 in 40 million
 UNIQUE_FOR_MAX_S = 366 * 86_400.0
 STILL_WRITING = "Kafka is slow, and this node is still writing the record"
-DEBOUNCING_NEEDS_UPGRADE = "debounce_key is not available until all nodes run version 0.4 or later"
-ALIAS_NEEDS_UPGRADE = "alias is not available until all nodes run version 0.6 or later"
 SIMILARITY_MIN = 0.7  # for suggesting a handler name; 1.0 means identical
 
 

@@ -75,7 +75,7 @@ class NewTask:
             handler has parameters with these names.
         trace: The W3C `traceparent` of the submitting span, or empty.
         module: The module that defines the submitted function, or empty if the handler was given by name.
-        metadata: Opaque bytes for libraries such as `quorate.celery`, at most 8,192.
+        metadata: Opaque bytes for libraries such as `quorate.django_tasks`, at most 8,192.
         awaits_handler: Accept the task even if no node has its handler. It then waits for that handler.
         is_key_known: Other tasks may have `key` in their `after`, so it must lead to the original if this task is a
             duplicate. The option `key` and the outbox set this.

@@ -1,15 +1,13 @@
-"""The UUID form of a task key, for applications that expect task IDs to be UUIDs.
+"""The names by which operators refer to a task: its key, its alias, or the UUID form of its key.
 
-It is a version 8 UUID, which leaves 30 hex digits free. The last 16 are the key, so finding the task needs no lookup.
-The first 14 are a salt that the submitter draws, because every cluster issues the same keys and applications keep IDs
-in unique columns.
+The imitation of Celery gave applications that form up to format 7, and they have stored it. It is a version 8 UUID,
+which leaves 30 hex digits free. The last 16 are the key, and the first 14 are a salt that the submitter drew.
 """
 
 from __future__ import annotations
 
 import re
 
-SALT_BITS = 56
 _NO_SALT = int.from_bytes(b"quorate")
 # The first three groups are the salt, and the last three are the key. The two 8s are the UUID's version and variant.
 _UUID = re.compile(
@@ -43,9 +41,3 @@ def key_or_alias(text: str) -> int | Alias:
 def unknown_task(alias: str) -> str:
     """Return the error message for a text that names no task."""
     return f"{alias[:60]!r} is not a task key, which is a positive integer, nor the alias or Celery ID of a recent task"
-
-
-def parse_salt(text: str) -> int | None:
-    """Return the salt of a key in UUID form, or None for any other text."""
-    found = _UUID.fullmatch(text)
-    return None if found is None else int("".join(found.groups()[:3]), 16)

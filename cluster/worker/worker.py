@@ -26,9 +26,10 @@ from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, FromWorker,
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.cluster.worker.health import STARTING, Statuses, source_problem
 from quorate.cluster.worker.interface import WorkerExecutor
+from quorate.cluster.worker.node_list import NodeList
 from quorate.cluster.worker.session import WorkerSession
 from quorate.executor import ExecutorError
-from quorate.executor.internal_api import Access, NodeList
+from quorate.executor.internal_api import Access
 
 START_S = 300.0  # for importing the handlers, as on a node
 RECONNECT = Backoff(0.05, 2.0)  # before jitter
@@ -41,10 +42,6 @@ DIAGNOSIS_S = 1.0
 REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT)
 
 _log = logging.getLogger(__name__)
-
-
-class SessionsUnsupported(ExecutorError):
-    """The nodes are too old for workers with sessions, or are a bare `Executor`."""
 
 
 @dataclass(slots=True)
@@ -68,26 +65,16 @@ class Worker:
         nodes: The nodes that may be its host.
         access: The credentials for them.
         new_executor: Creates the executor, given its callbacks as keyword arguments.
-        awaits_upgrade: Keep trying nodes that are too old, instead of failing with `SessionsUnsupported`.
 
     Attributes:
         failure: The error that has ended the worker, if any. Call `stop` when it is set.
     """
 
-    def __init__(
-        self,
-        name: str,
-        nodes: NodeList,
-        access: Access,
-        new_executor: Callable[..., WorkerExecutor],
-        *,
-        awaits_upgrade: bool,
-    ) -> None:
+    def __init__(self, name: str, nodes: NodeList, access: Access, new_executor: Callable[..., WorkerExecutor]) -> None:
         self.failure: BaseException | None = None
         self._name = name
         self._nodes = nodes
         self._access = access
-        self._awaits_upgrade = awaits_upgrade
         self._session = WorkerSession(new_executor)
         self._executor, self._changed = self._session.executor, self._session.changed
         self._statuses, self._status_lock = Statuses(self._executor), threading.Lock()
@@ -246,9 +233,7 @@ class Worker:
         """
         why, code, is_new = error.details() or "", error.code(), not self._session.number
         if code is grpc.StatusCode.UNIMPLEMENTED:
-            why = "the cluster has nodes that are older than version 0.7"
-            if is_new and not self._awaits_upgrade:
-                raise SessionsUnsupported(why)
+            why = "this address does not accept `quorate worker`, which needs a node of version 0.7 or later"
         elif code in REFUSALS and is_new:
             raise ExecutorError(f"cannot join node {node}: {why}")
         elif code is grpc.StatusCode.UNAVAILABLE and is_new and self._access.trouble_with(node, DIAGNOSIS_S):

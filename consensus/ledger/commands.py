@@ -92,7 +92,7 @@ class SessionClosed(CommandRefused):
     """The command's session is closed. The proposer may send the same call again in its next session."""
 
     def __init__(self, number: int) -> None:
-        super().__init__(f"session {number} is closed")  # never reword: it is stored, and version 0.1 matches it
+        super().__init__(f"session {number} is closed")  # never reword: it is stored, and gives the refusal its code
 
 
 def encode_entry(entry: Entry) -> bytes:

@@ -4,9 +4,9 @@ The ledger answers every command. Each replica stores the answers for a while, s
 gets the same answer.
 
 A stored answer must have the same size on every replica, because replicas discard old answers at a size limit and must
-all discard the same ones. Some replicas may still run version 0.1, which has no codes. The code is therefore removed
-before an answer is stored. When the answer is read, the code is restored from the end of the message, which is also how
-version 0.1 recognizes the refusal.
+all discard the same ones. The journal entries of every format must also replay to the same answers, and format 1 had no
+codes. The code is therefore removed before an answer is stored, and restored from the end of the message when the
+answer is read.
 """
 
 from __future__ import annotations

@@ -39,7 +39,7 @@ class Share(NamedTuple):
 class Shares:
     """The shares of each total. Each total has a name. Any thread may call `of`.
 
-    The table is left out of snapshots until it is first used, because version 0.1 does not know it.
+    The table is left out of snapshots until it is first used, as in format 1, which does not have it.
     """
 
     name = "shares"

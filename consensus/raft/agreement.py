@@ -60,7 +60,7 @@ class Agreement:
         self._name = environment.node
         self.linked: set[str] = set()
         self.problem = ""
-        self._views: dict[str, GroupView | None] = {}  # from each peer's last ping; `None` for a version before 0.6
+        self._views: dict[str, GroupView] = {}  # from each peer's last ping
         self._foreign: set[str] = set()
         self._proposed_in_term = 0
         self._log_throttle = LogThrottle()
@@ -88,8 +88,8 @@ class Agreement:
 
     def admits(self, peer: str, message: dict[str, Any]) -> bool:
         """Return whether to handle a valid message, and record the view in a ping. Each link starts with a ping."""
-        if message["type"] == "ping":
-            self._views[peer] = view_from(message.get("group"))
+        if message["type"] == "ping" and (sent := view_from(message.get("group"))) is not None:
+            self._views[peer] = sent
         view = self._views.get(peer)
         if view is None or not is_foreign(self._log.founding, view.founding):
             return peer not in self._foreign
@@ -106,11 +106,7 @@ class Agreement:
             self._log.learn_founding(view.founding)
 
     def learn_voters(self, voters: tuple[str, ...] | None) -> None:
-        """Replace the presumed voters before the first entries are stored. Raises `DiskFull`.
-
-        `voters` are the leader's, or `None` from a version before 0.6, in which case the other peers may know them.
-        """
-        voters = voters or prevailing_founders(self._known_views())
+        """Replace the presumed voters with the leader's before the first entries are stored. Raises `DiskFull`."""
         if voters and voters != self._library.members:
             self._log.replace_founders(voters)
             self.switch_to_logged_voters(was_empty=True)
@@ -136,20 +132,18 @@ class Agreement:
         return own.source is Source.FOUNDERS and self._prevailing(own) not in (None, own.voters)
 
     def must_log_voters(self) -> bool:
-        """Return whether this leader must write its voters to the log, because a peer has or may have others."""
+        """Return whether this leader must write its voters to the log, because a peer has other founders."""
         own = self.own_view()
         if not self._library.is_leader() or own.source is not Source.FOUNDERS or self._prevailing(own) != own.voters:
             return False
         return any(
-            peer not in own.voters if view is None else view.source is Source.FOUNDERS and view.voters != own.voters
-            for peer, view in self._views.items()
-            if peer not in self._foreign
+            view.source is Source.FOUNDERS and view.voters != own.voters for view in self._known_views().values()
         )
 
     def check(self, now: float) -> None:
         """Update and log `problem`. On the leader, also give way to prevailing founders or propose the record."""
         own = self.own_view()
-        found = (disagreement(self._name, own, peer, view) for peer, view in sorted(self._views.items()) if view)
+        found = (disagreement(self._name, own, peer, view) for peer, view in sorted(self._views.items()))
         self.problem = next(filter(None, found), "")
         if self.problem and self._log_throttle.should_log(now):
             LOG.warning("members_disagree node=%s: %s", self._name, self.problem)
@@ -166,8 +160,8 @@ class Agreement:
     def propose_founding(self) -> None:
         """Propose the founding record, once per term, if this node leads a group that has none.
 
-        This waits for the view of every voter. One of them may know a record that the leader has missed, because a
-        version before 0.6 leaves it out of its snapshots.
+        This waits for the view of every voter. One of them may know a record that the leader has missed, because
+        snapshots before format 6 leave it out.
         """
         library = self._library
         if self._log.founding is not None or self._proposed_in_term == library.term or not library.is_leader():
@@ -181,7 +175,7 @@ class Agreement:
         self._proposals.add(founding.entry())
 
     def _known_views(self) -> dict[str, GroupView]:
-        return {peer: view for peer, view in self._views.items() if view is not None and peer not in self._foreign}
+        return {peer: view for peer, view in self._views.items() if peer not in self._foreign}
 
     def _prevailing(self, own: GroupView) -> tuple[str, ...] | None:
         return prevailing_founders({**self._known_views(), self._name: own})

@@ -5,7 +5,7 @@ Each node describes its belief, a `GroupView`, in every ping. The voters in a vi
 - A node whose log is still empty only *presumes* them, from its configured peers. It founds a group only with nodes
   that presume the same voters, and otherwise receives the voters from a leader together with its first entries.
 - Until the first membership change, the log does not list the voters, and a node relies on its stored *founders*.
-  Versions before 0.6 stored the configured peers unchecked, so their nodes can disagree.
+  Before format 6, these were the configured peers, unchecked, so the nodes of an upgraded group can disagree.
 - Once a membership change is in the *log*, the log determines the voters. Such views differ only while a node lags.
 """
 
@@ -43,7 +43,7 @@ class GroupView:
 
 
 def view_from(plain: Any) -> GroupView | None:
-    """Decode the result of `GroupView.plain`. Return `None` for any other value; versions before 0.6 send none."""
+    """Decode the result of `GroupView.plain`. Return `None` for any other value."""
     match plain:
         case [founding, listed, "presumed" | "founders" | "log" as source, *_] if (
             voters := nodes_of(listed)

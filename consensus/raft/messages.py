@@ -17,7 +17,7 @@ from quorate.consensus.raft.append_check import LogEntry
 
 NUMBER_MAX = 1 << 63  # every integer field must be below this
 FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message type
-    "append_entries": {  # if it starts at the beginning of the log, versions from 0.6 add the field "voters"
+    "append_entries": {  # if it starts at the beginning of the log, it also has the field "voters"
         "term": int,
         "number": int,
         "commit_index": int,
@@ -46,7 +46,7 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
     },
     "snapshot_ack": {"term": int, "echo": int, "index": int, "offset": int},
     # Asks whether the sender would be elected. "round" numbers its attempts, and is returned in the answer.
-    # Versions from 0.6 add the field "founders" while the sender's log is empty.
+    # It also has the field "founders" while the sender's log is empty.
     "pre_vote": {"term": int, "round": int, "last_log_index": int, "last_log_term": int},
     # "only_if_all": the sender must catch up, so its grant counts only if all members grant the pre-vote.
     "pre_vote_answer": {"term": int, "round": int, "granted": bool, "only_if_all": bool},
@@ -55,12 +55,11 @@ FIELDS: dict[str, dict[str, type]] = {  # the required fields of each message ty
     "response_vote": {"term": int},
     "newer_term": {"term": int},  # the answer to a message with an older term
     "timeout_now": {"term": int},  # the leader asks its successor to campaign immediately
-    # A proposal for the leader. Versions after 0.1 add the optional field "applied", the proposer's applied index.
+    # A proposal for the leader. The optional field "applied" is the proposer's applied index.
     "apply_command": {"command": bytes},
     # Pings are not part of Raft. "at" is the sender's clock, which the pong returns to measure the round trip.
-    # "status" is the sender's status, which is opaque here. For "hashes", see `hashes_of`. Versions from 0.6 add the
-    # field "group" (`group_views.py`). Versions from 0.7 add "candidates" to a ping and "progress" to a pong
-    # (`quorum_check.py`).
+    # "status" is the sender's status, which is opaque here. For "hashes", see `hashes_of`. A ping also has the fields
+    # "group" (`group_views.py`) and "candidates", and a pong has "progress" (`quorum_check.py`).
     "ping": {"at": float, "status": bytes, "hashes": list},
     "pong": {"at": float},
     "message": {"data": bytes},  # from `KeyService.send`; Raft only passes it on

@@ -60,7 +60,7 @@ class Proposals:
     def add(self, command: bytes, applied: int | None = None) -> None:
         """Queue a command. It is dropped if the queue is full or there is no leader, so the proposer must repeat it.
 
-        `applied` is the proposer's applied index, which version 0.1 does not send.
+        `applied` is the proposer's applied index, if it is known.
         """
         if self._waiting_bytes + len(command) <= PROPOSALS_BYTES_MAX:
             self._waiting.append((command, applied))

@@ -124,7 +124,7 @@ class RaftNode:
         """Dial these nodes if this is a new or non-voting node that does not know the leader or the members.
 
         The members that it has stored may all have moved, and it may be connected only to followers, which do not send
-        the log. A leader before version 0.6 sends the members only in a membership change or a snapshot.
+        the log.
         """
         library = self.library
         # Until it has caught up, a node may wrongly count itself as a voter, and so wait in vain to be dialed.

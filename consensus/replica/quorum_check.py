@@ -12,16 +12,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from quorate.consensus.errors import NoQuorum, OutcomeUnknown, Refused
+from quorate.consensus.errors import NoQuorum, Refused
 from quorate.consensus.raft.membership import quorum_refusal
 from quorate.consensus.replica.group_commit import Call, GroupCommit
 
 REMOVAL_WAIT_S = 5.0  # lets a voter that has just restarted reconnect; at most half of the call's timeout
 ANSWER_S = 0.25  # an addition is refused this long before its deadline, so that the reason reaches a remote caller
-
-
-class _NotCaughtUp(NoQuorum, OutcomeUnknown):
-    """A new node was not added. Programs for versions before 0.7 catch `OutcomeUnknown` to call again."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -63,7 +59,7 @@ class QuorumCheck:
         for held in list(self._held):
             ready = {node for node, index in progress.items() if index >= held.applied}
             if absent := held.added - ready:
-                held.error = _NotCaughtUp(
+                held.error = NoQuorum(
                     f"{min(absent)} cannot be added, because it is not connected to the leader or is still catching "
                     "up: check its address, start it with --join, and try again"
                 )

@@ -19,9 +19,12 @@ import queue
 import random
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
+from typing import Protocol
 
 from quorate.consensus.config import LedgerConfig
 from quorate.consensus.errors import Refused
@@ -29,7 +32,6 @@ from quorate.consensus.ledger.machine import LedgerMachine
 from quorate.consensus.raft.environment import Environment
 from quorate.consensus.raft.group_views import presumed_founders
 from quorate.consensus.replica.group_commit import CALLS_MAX, Call
-from quorate.consensus.replica.message_queue import MessageQueue
 from quorate.consensus.replica.replica import Replica
 from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import open_storage
@@ -43,6 +45,61 @@ STEP_S = 0.12  # the longest wait in a tick; heartbeats and elections have their
 STOP_WITHIN_S = 10.0
 HAND_OVER_S = 0.5  # how long a stopping leader waits for a successor
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+MESSAGE_BYTES_MAX = 128 << 10
+QUEUED_BYTES_MAX = 8 << 20
+TICK_BYTES = 256 << 10  # sent between two ticks of Raft, so that a burst does not delay heartbeats
+OVERHEAD_BYTES = 2 << 10  # charged per message, so that both limits also bound the number of small messages
+
+
+class MessageQueue:
+    """The application's unsent messages, as `(peer, data)`. It is thread-safe, and drops new ones while it is full."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._messages: deque[tuple[str, bytes]] = deque()
+        self._bytes = 0
+
+    def __bool__(self) -> bool:
+        return bool(self._messages)
+
+    def put(self, peer: str, data: bytes) -> None:
+        with self._lock:
+            if self._bytes < QUEUED_BYTES_MAX:
+                self._bytes += len(data) + OVERHEAD_BYTES
+                self._messages.append((peer, data))
+
+    def take(self) -> list[tuple[str, bytes]]:
+        """Remove and return the oldest messages, as many as may be sent in one tick."""
+        taken: list[tuple[str, bytes]] = []
+        with self._lock:
+            bytes_to_keep = max(0, self._bytes - TICK_BYTES)
+            while self._bytes > bytes_to_keep:
+                taken.append(self._messages.popleft())
+                self._bytes -= len(taken[-1][1]) + OVERHEAD_BYTES
+        return taken
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class MemberSettings:
+    """The checked arguments of `KeyService`, which describes them. `node` is its `listen`, and `peers` leaves that out."""
+
+    node: str
+    peers: Sequence[str]
+    directory: Path
+    cluster: str
+    config: LedgerConfig
+    sync: SyncMode = SyncMode.ALWAYS
+    tls: TlsFiles | None = None
+    joining: bool = False
+    bind: str | None = None
+
+
+class Observer(Protocol):
+    """The callbacks of `KeyService`. They are looked up for each call, because its user may replace them at any time."""
+
+    on_message: Callable[[str, bytes], None] | None
+    on_change: Callable[[], None]
+    on_group_change: Callable[[], None]
 
 
 class RaftThread:
@@ -57,23 +114,13 @@ class RaftThread:
 
     def __init__(
         self,
-        node: str,
-        peers: Sequence[str],
-        directory: Path,
-        *,
-        cluster: str,
-        config: LedgerConfig,
-        sync: SyncMode,
-        tls: TlsFiles | None,
-        joining: bool,
+        settings: MemberSettings,
         ledger: LedgerMachine,
         wakeups: WakeupChains,
+        observer: Observer,
         on_failure: Callable[[BaseException], None],
-        on_message: Callable[[str, bytes], None],
-        on_change: Callable[[], None] = lambda: None,
-        on_group_change: Callable[[], None] = lambda: None,
-        bind: str | None = None,
     ) -> None:
+        node, peers, cluster, sync = settings.node, settings.peers, settings.cluster, settings.sync
         self.ledger = ledger
         self.has_session = threading.Event()
         self.failure: BaseException | None = None
@@ -81,9 +128,8 @@ class RaftThread:
         self._on_failure = on_failure
         self._wakeups = wakeups
         self._calls: queue.SimpleQueue[tuple[Call, str | None]] = queue.SimpleQueue()
-        self._on_change = on_change
+        self._observer = observer
         self._reported_index = 0
-        self._on_group_change = on_group_change
         self._reported_group: tuple[object, ...] = ()
         self._messages = MessageQueue()
         self._woken = False  # whether `_wake` was called since the current step began
@@ -92,40 +138,36 @@ class RaftThread:
         self._stopping = threading.Event()
         self._successor: str | None = None  # the target of a leadership transfer in progress
         storage = open_storage(
-            DirectoryDisk(directory),
+            DirectoryDisk(settings.directory),
             cluster=cluster,
             node=node,
-            founders=presumed_founders(node, peers, joining=joining),
+            founders=presumed_founders(node, peers, joining=settings.joining),
             sync=sync,
             boot_id=BOOT_ID.read_text().strip() if BOOT_ID.exists() else "",
         )
         self._background = ThreadPoolExecutor(1, thread_name_prefix="snapshot")
         with contextlib.ExitStack() as unless_started:
             unless_started.callback(storage.journal._destroy)  # despite its name, this only flushes and closes it
-            self.links = SocketLinks(node, cluster=cluster, tls=tls, bind=bind)
+            self.links = SocketLinks(node, cluster=cluster, tls=settings.tls, bind=settings.bind)
             unless_started.callback(self.links.close)
             environment = Environment(
-                node=node, contacts=peers, links=self.links, config=config, clock=time.monotonic, rng=random.Random()
+                node=node,
+                contacts=peers,
+                links=self.links,
+                config=settings.config,
+                clock=time.monotonic,
+                rng=random.Random(),
             )
             self.replica = Replica(
-                environment,
-                storage,
-                wall=time.time,
-                background=self._background,
-                ledger=ledger,
-                sync=sync,
-                on_message=on_message,
+                environment, storage, wall=time.time, background=self._background, ledger=ledger, sync=sync
             )
             unless_started.pop_all()
         for repair in (*storage.journal.repairs, *storage.snapshots.damaged):
             LOG.warning("storage_repaired node=%s: %s", node, repair)
+        self.replica.on_message = self._deliver
         self.replica.raft.before_wait = self._before_wait
         self._thread = threading.Thread(target=self._run, name="raft", daemon=True)
         self._thread.start()
-
-    @property
-    def session(self) -> int | None:
-        return self.replica.session
 
     def call(self, call: Call, call_id: str | None = None) -> None:
         """Queue a call, or with `call_id` repeat one whose outcome is unknown. Any thread may call this.
@@ -237,12 +279,16 @@ class RaftThread:
         library = self.replica.raft.library
         if (applied := library.last_applied) != self._reported_index:
             self._reported_index = applied
-            self._on_change()
-        group = library.leader(), library.connected(), library.members, self.ledger.members.voters, self.session
+            self._observer.on_change()
+        group = library.leader(), library.connected(), library.members, self.ledger.members.voters, self.replica.session
         if group != self._reported_group:
             self._reported_group = group
-            self._on_group_change()
+            self._observer.on_group_change()
         return self._wakeups.before_wait(wait_s, time.monotonic())
+
+    def _deliver(self, peer: str, data: bytes) -> None:
+        if (on_message := self._observer.on_message) is not None:
+            on_message(peer, data)
 
     def _refuse_queued_calls(self) -> None:
         with contextlib.suppress(queue.Empty):

@@ -43,7 +43,6 @@ from quorate.consensus.storage.records import REJOIN_ADVICE
 from quorate.consensus.storage.snapshots import Snapshot
 
 PING_EVERY_S = 1.0
-NEWEST_OPCODE = int(max(Opcode))  # versions 0.3 and 0.4 treat a peer whose pings lack it as version 0.1
 # A ledger entry starts with a byte for its kind, `REGULAR` or `MEMBERSHIP`. A regular entry has a second byte, which
 # says whether it is urgent, that is, must be flushed immediately.
 REGULAR = REGULAR_URGENT[:1]
@@ -61,7 +60,6 @@ class Replica:
         background: Executor,
         ledger: LedgerMachine | None = None,
         sync: SyncMode = SyncMode.ALWAYS,
-        on_message: Callable[[str, bytes], None] = lambda _peer, _data: None,
     ) -> None:
         node, config, clock = environment.node, environment.config, environment.clock
         self.node = node
@@ -79,7 +77,7 @@ class Replica:
         self._wall_clock = wall
         self._links = environment.links
         self._lease_tracker = LeaseTracker(config.lease_s + config.lease_margin_s)
-        self.on_message = on_message
+        self.on_message: Callable[[str, bytes], None] = lambda _peer, _data: None
         self._protocol_min = 0
         self._is_opening_session = self._is_logging_voters = False
         # The previous process renewed its lease before this one started, so that lease has ended by this time.
@@ -192,8 +190,9 @@ class Replica:
         now = self._clock()
         if message["type"] == "pong":
             self.round_trips_ms[peer] = (now - message["at"]) * 1000
-            if self._quorum_check and peer == self.raft.library.leader():
-                self._on_leader_progress(messages.progress_of(message))
+            progress = messages.progress_of(message)  # empty if the peer is no longer the leader
+            if progress and self._quorum_check and peer == self.raft.library.leader():
+                self._quorum_check.on_progress(progress)
             return
         self.peer_status[peer] = (now, message["status"])
         for index, state_hash in messages.hashes_of(message):
@@ -234,13 +233,6 @@ class Replica:
         elif now >= self._ask_leader_at and (leader := self.raft.library.leader()) is not None:
             self._ask_leader_at = now + self.config.heartbeat_s
             self._send_pings([leader], now)
-
-    def _on_leader_progress(self, progress: dict[str, int] | None) -> None:
-        if progress is None:  # a leader before 0.7 reports nothing, and checks only the node that it adds
-            nodes = (self.node, *self.raft.library.connected(), *self._quorum_check.candidates())
-            progress = dict.fromkeys(nodes, self.raft.library.last_applied)
-        if progress:  # otherwise the peer is no longer the leader
-            self._quorum_check.on_progress(progress)
 
     def _end_membership_changes(self) -> None:
         self._quorum_check.release_all()
@@ -326,7 +318,6 @@ class Replica:
             "at": now,
             "status": self.status,
             "hashes": hashes,
-            "opcode": NEWEST_OPCODE,
             "leader": self.raft.library.leader() or "",
             "group": self.raft.agreement.own_view().plain(),
             "candidates": self._quorum_check.candidates(),

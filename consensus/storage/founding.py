@@ -1,8 +1,7 @@
 """The founding record, which distinguishes a Raft group from every other group with the same name and addresses.
 
-The record is committed through the log and included in snapshots. Both encodings are invisible to versions before 0.6,
-so those can run in the same group and open the same files: the log entry has the kind of an entry without effect, and
-a snapshot has the record in a spare field of its file header.
+The record is committed through the log and included in snapshots. The log entry has the kind of an entry without
+effect, and a snapshot has the record in a spare field of its file header. Formats before 6 have no record.
 """
 
 from __future__ import annotations

@@ -22,8 +22,8 @@ from typing import Any
 from quorate.consensus.transport.certified_names import DNS_PREFIX, URI_PREFIX, identifies, remedy
 from quorate.consensus.transport.frames import FrameError
 
-PROTOCOL_MIN = 2  # older nodes lack application messages and some built-in commands, so their state would diverge
-PROTOCOL_MAX = 7  # Quorate 0.1 and 0.2 speak protocol 1, and each later release the next one
+PROTOCOL_MAX = 7  # Quorate 0.8; each release speaks the next one
+PROTOCOL_MIN = PROTOCOL_MAX - 1  # a rolling upgrade starts from the previous release
 FORMAT = 2  # the format of the journal, snapshots and entries; format 1 had no segments
 NAME_CHARACTERS_MAX = 255
 DETAIL_CHARACTERS_MAX = 300
@@ -178,10 +178,10 @@ def _other_cluster(own: Identity, peer: Identity) -> Refusal:
 
 def _other_version(own: Identity, peer: Identity) -> Refusal:
     if choose_protocol(own, peer) is None:
+        old, new = sorted((own, peer), key=attrgetter("protocol_max"))
         detail = (
-            f"node {own.node} speaks protocol {own.protocol_min} to {own.protocol_max}, {peer.node} "
-            f"{peer.protocol_min} to {peer.protocol_max}: upgrade {min(own, peer, key=attrgetter('protocol_max')).node}, "
-            "one version at a time"
+            f"{old.node} is too old to run beside {new.node} (link protocol {old.protocol_max}, but {new.protocol_min} "
+            f"is needed): upgrade {old.node}. To skip a release, stop the whole cluster and upgrade all nodes"
         )
         return Refusal(reason=Reason.PROTOCOL, detail=detail[:DETAIL_CHARACTERS_MAX])
     detail = (

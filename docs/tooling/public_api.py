@@ -14,7 +14,7 @@ MODULES = ("quorate", "quorate.testing", "quorate.checks", "quorate.outbox")
 # These contribute their exceptions, and the types that appear in a documented signature.
 PACKAGES = ("quorate.client", "quorate.views", "quorate.cluster", "quorate.consensus", "quorate.executor")
 # A member whose docstring has one of these phrases keeps working, but is left out of the reference.
-HIDING_PHRASES = ("For internal use", "Kept only for compatibility")
+HIDING_PHRASES = ("For internal use",)
 # Clients accept or return the types in these modules. A test fails until a new one has a short import path.
 CLIENT_TYPES = (
     "quorate.cluster.client.async_client",

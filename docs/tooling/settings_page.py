@@ -25,7 +25,6 @@ VARIABLES = {
     "QUORATE_IS_CHECKING": "Set by `quorate node --check` for the workers in which it loads the handlers.",
     "QUORATE_INIT": "With `1`, the command runs under an init process of its own, as it does when it is PID 1. "
     "See [deployment](../operate/deployment.md#requirements-on-every-platform).",
-    "QUORATE_CELERY_ALIAS": "`1` makes `import celery` load the [imitation](../use/celery-imitation.md).",
     "QUORATE_CACHE": "Directory for the downloads of the development broker. Default: `~/.cache/quorate`.",
 }
 

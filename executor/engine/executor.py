@@ -4,9 +4,6 @@ One background thread, the owner thread (`owner_thread.py`), owns all scheduling
 and commands through its inbox, the `Intake`, so they may be called from any thread. Callbacks run on the owner thread
 and must not block.
 
-This module starts and stops the executor. Its other methods are in `task_calls.py`, `control_calls.py` and
-`report_calls.py`.
-
 A task takes this path:
 
 1. The caller passes it to `offer`, with an ID of the caller's choice, its `seq`. The task names a handler. `submit`
@@ -21,28 +18,30 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
+import sys
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self
 
-from quorate.executor.engine.callbacks import Callbacks
-from quorate.executor.engine.control_calls import ControlCalls
-from quorate.executor.engine.intake import Intake
+from quorate.executor.engine.intake import CheckRequests, Intake
 from quorate.executor.engine.owner_commands import CLEANUP_S_MAX, STOP_POLL_S
-from quorate.executor.engine.owner_thread import OwnerThread
-from quorate.executor.engine.report_calls import ReportCalls
+from quorate.executor.engine.owner_thread import OwnerSettings, OwnerThread
+from quorate.executor.engine.reporter import Callbacks
+from quorate.executor.engine.source_versions import SourceStatistics
 from quorate.executor.engine.submitted_runs import SubmittedRuns
-from quorate.executor.engine.task_calls import TaskCalls
 from quorate.executor.errors import ExecutorError, ExecutorStopped, HandlerLoadError, needs_linux
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.source import Source, of_modules
 from quorate.executor.running.submission import SubmittedFunction, TaskFuture
 from quorate.executor.running.system import gauges
-from quorate.executor.values.task import Label, Limits, LogForm, Outcome, Progress
+from quorate.executor.scheduling.capacity.admission import Capacity
+from quorate.executor.scheduling.scheduler import SchedulerSettings
+from quorate.executor.values.stats import ExecutorStatistics, HandlerRuns, RunningTask, TaskPlace
+from quorate.executor.values.task import Label, Lane, Limits, LogForm, Outcome, Progress, Reason, Task
 
 if TYPE_CHECKING:
     from quorate.executor.running.remote_workers.access import Access
@@ -52,11 +51,12 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 WORKERS_MIN = 2
+REASONS_MAX = 500
 SLOW_START_S = 10.0  # a start that takes longer is logged
 STOP_MARGIN_S = 10.0  # added to the grace period, for stop hooks and for all child processes to exit
 
 
-class Executor(TaskCalls, ControlCalls, ReportCalls):
+class Executor:
     """Run handlers, or any importable function, in worker processes on this machine.
 
     An executor needs no cluster and stores nothing on disk. Use `submit` to run a function and get a future, or `offer`
@@ -152,30 +152,31 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
         self._intake = Intake()
         # The modules form the first source. An executor needs at least one source, even if that is empty.
         all_sources = (of_modules(tuple(modules)), *sources) if modules or not sources else tuple(sources)
-        self._owner = OwnerThread(
-            all_sources,
-            self.handlers,
-            self._intake,
-            Callbacks(
-                outcomes=self._report,
-                done=None if on_done is None else self._report_done,
-                run_times=None if on_run_times is None else self._report_run_times,
-                labels=on_labels,
-                progress=on_progress,
-                output=on_output,
-                costs=on_costs,
-                capacity=on_capacity,
+        callbacks = Callbacks(
+            outcomes=self._report,
+            done=None if on_done is None else self._report_done,
+            run_times=None if on_run_times is None else self._report_run_times,
+            labels=on_labels,
+            progress=on_progress,
+            output=on_output,
+            costs=on_costs,
+            capacity=on_capacity,
+        )
+        settings = OwnerSettings(
+            scheduling=SchedulerSettings(
+                workers=max(WORKERS_MIN, cores) if workers is None else workers,
+                cores=cores,
+                slots=slots,
+                limits=self._limits,
+                uses_admission=on_capacity is not None,
+                gather_gap_s=math.inf if gather_gap_s is None else gather_gap_s,
             ),
-            workers=max(WORKERS_MIN, cores) if workers is None else workers,
-            cores=cores,
-            slots=slots,
-            limits=self._limits,
             guarantee=guarantee,
             task_log=task_log,
             worker_memory_mb=worker_memory_mb,
             memory_mb=memory_mb,
-            gather_gap_s=math.inf if gather_gap_s is None else gather_gap_s,
         )
+        self._owner = OwnerThread(all_sources, self.handlers, self._intake, callbacks, settings)
         self._start_lock = threading.Lock()
         self._is_started = False
         self._is_stop_requested = False
@@ -375,3 +376,310 @@ class Executor(TaskCalls, ControlCalls, ReportCalls):
 
     def _add_function(self, function: SubmittedFunction) -> None:
         self._intake.post(lambda: self._owner.sources.add_function(function, time.monotonic()))
+
+    # Offering and withdrawing encoded tasks.
+
+    def offer(self, tasks: Sequence[Task]) -> None:
+        """Queue tasks to run. Either all of them are accepted or none.
+
+        Each task is reported exactly once, to `on_outcomes` or `on_done`.
+
+        Args:
+            tasks: The tasks. Each needs a non-negative `seq` that no unfinished task has.
+
+        Raises:
+            ExecutorFull: The executor would hold more than 20,000 tasks.
+            ExecutorStopped: The executor is not running.
+        """
+        self._intake.offer(tasks)
+
+    def check(self, tasks: Sequence[Task]) -> None:
+        """Queue calls of the handlers' checks for these tasks, without running the handlers.
+
+        A check is a function that reports whether a task's side effect has already happened. Each answer is reported
+        to `on_outcomes` in `Outcome.checked`. If a check fails in any way, its answer is `Answer.UNKNOWN` with the
+        reason.
+
+        Args:
+            tasks: The tasks to check. Do not check a `seq` while an offered task with that `seq` is unfinished.
+
+        Raises:
+            ExecutorFull: The executor would hold more than 20,000 tasks.
+            ExecutorStopped: The executor is not running.
+        """
+        self._intake.offer(CheckRequests(tasks))
+
+    def room(self, lane: Lane) -> int:
+        """Return how many more tasks the executor wants in a lane. Use this for backpressure.
+
+        Args:
+            lane: The lane.
+
+        Returns:
+            The number of tasks that would fill the lane's queue to about half a second of work. It is 0 if the lane is
+            paused or the executor is not running.
+        """
+        return self._intake.room(lane)
+
+    def rooms(self) -> dict[Lane, int]:
+        """Return the result of `room` for every lane."""
+        return self._intake.rooms()
+
+    def capacity(self) -> Capacity:
+        """Return how many more tasks of each handler could start now, or within about 25 ms of work.
+
+        Use this instead of `room` to keep the backlog outside the executor, where other executors can take from it. Ask
+        again after each outcome and each call of `on_capacity`, and report the backlog with `expect`. The call does not
+        wait for the executor's thread.
+
+        Returns:
+            A new object that accounts for every task offered so far. It has no room if the executor is not running.
+        """
+        return self._intake.capacity(self._owner.scheduler.view.profile)
+
+    @property
+    def waiting_tasks(self) -> tuple[int, ...]:
+        """The `seq` of each running task that waits for other tasks with a blocking `Client`."""
+        return tuple(self._owner.scheduler.waiting_tasks.values())  # the copy is atomic
+
+    def expect(self, waiting: Mapping[tuple[str, str], int]) -> None:
+        """Report how many tasks wait outside the executor, so that its pools can grow to meet the demand.
+
+        Args:
+            waiting: Number of tasks by `(handler, kind)`. It replaces the numbers of the previous call. A kind names a
+                subset of a handler's tasks that is measured separately.
+        """
+        self._owner.scheduler.view.expected = dict(waiting)
+
+    def cancel(self, seq: int, *, kill_after_s: float | None = None) -> bool:
+        """Cancel a task.
+
+        A queued task ends as `Status.CANCELLED` immediately. A running task is interrupted with `TaskCancelled`, unless
+        its handler has `finishes_when_cancelled=True` and `kill_after_s` is `None`.
+
+        Args:
+            seq: The task's `seq`.
+            kill_after_s: If set, kill the runner if the task is still running after this many seconds.
+
+        Returns:
+            `False` if the executor has no unfinished task with this `seq`.
+        """
+        return self._intake.call(lambda: self._owner.commands.cancel(seq, kill_after_s))
+
+    def return_queued(
+        self, seqs: Collection[int] = (), *, handlers: Collection[str] = (), lanes: Collection[Lane] = ()
+    ) -> None:
+        """Withdraw queued tasks that match any of the arguments.
+
+        The call returns immediately, and the tasks end as `Status.RETURNED` shortly afterward. Tasks that have already
+        been sent to a runner are not affected.
+
+        Args:
+            seqs: Withdraw the tasks with these `seq` numbers.
+            handlers: Withdraw the tasks of these handlers.
+            lanes: Withdraw the tasks in these lanes.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        command = self._owner.commands.return_queued
+        self._intake.post(partial(command, frozenset(seqs), tuple(handlers), tuple(lanes)))
+
+    def return_or_interrupt(self, seqs: Collection[int], *, kill_after_s: float | None) -> None:
+        """Withdraw tasks that have not started, and interrupt those that are running.
+
+        The call returns immediately. Each outcome reports what actually happened: `Status.RETURNED` if the task never
+        started, `Status.CANCELLED` if it was interrupted, or its normal outcome if it finished first.
+
+        Args:
+            seqs: The tasks' `seq` numbers.
+            kill_after_s: Unless `None`, kill the runner of a task that is still running after this many seconds.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        command = self._owner.commands.return_or_interrupt
+        self._intake.post(partial(command, frozenset(seqs), kill_after_s))
+
+    def announce_shutdown(self, seqs: Collection[int], *, interrupt: bool) -> None:
+        """Set `context.stopping` for running tasks, because the service that they belong to is shutting down.
+
+        `stop` does this itself. The call returns immediately.
+
+        Args:
+            seqs: The tasks' `seq` numbers.
+            interrupt: Also raise `ShutdownInterrupt` in them. An interrupted task ends as `Status.LOST`, and one that
+                has not started as `Status.RETURNED`.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        self._intake.post(partial(self._owner.commands.announce_shutdown, frozenset(seqs), interrupt=interrupt))
+
+    def hold(self, lease: int, until_s: float) -> None:
+        """Set or renew the lease, a time-limited permission to run tasks.
+
+        A task with a nonzero `Task.lease` runs only while that lease is the current one and has not expired. Call this
+        method repeatedly to renew it. If the renewals stop, for example because the caller is suspended, tasks that
+        have not started end as `Status.RETURNED`, and running tasks end as `Status.LOST` together with their process.
+        Tasks without a lease are not affected.
+
+        Args:
+            lease: Number of the lease. It replaces any other lease.
+            until_s: Expiry time on the `time.monotonic` clock. The executor keeps a safety margin of one second.
+        """
+        with contextlib.suppress(ExecutorStopped):  # a stopped executor runs nothing that needs a lease
+            self._intake.post(partial(self._owner.commands.set_lease, lease, until_s))
+
+    # Changing sources, limits and labels.
+
+    def load(self, source: Source, *, trial: bool = True) -> None:
+        """Add a source of handlers, or replace a source with a new version.
+
+        A new version takes over without losing or duplicating tasks. The old version stays in use if the new one cannot
+        be loaded, if its workers cannot start, or if the first five runs of one of its handlers all fail although the
+        old version worked. The call returns immediately; use `sources` to see the result.
+
+        Args:
+            source: The source. It is a new version if a source with the same name is already loaded.
+            trial: Whether a new version is rolled back if its first runs fail.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        self._intake.post(lambda: self._owner.sources.add(source, time.monotonic(), trial=trial))
+
+    def unload(self, name: str) -> bool:
+        """Disable a source of handlers.
+
+        Running tasks can finish. Queued tasks of its handlers end as `Status.UNKNOWN_HANDLER`.
+
+        Args:
+            name: Name of the source.
+
+        Returns:
+            `False` if there is no such source, or it is already disabled.
+        """
+        return self._intake.call(lambda: self._owner.sources.disable(name, time.monotonic()))
+
+    @property
+    def limits(self) -> Limits:
+        """The current limits, as given to the constructor or to `tune`."""
+        return self._limits
+
+    def tune(self, limits: Limits) -> None:
+        """Replace all concurrency limits, rate limits and pauses.
+
+        Args:
+            limits: The complete new set. Any limit that it omits is removed.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        self._limits = limits
+        self._intake.post(lambda: self._owner.scheduler.tune(limits, time.monotonic()))
+
+    def tell(self, labels: Sequence[Label]) -> None:
+        """Provide the lanes that other executors have chosen, for handlers that this one has not measured yet.
+
+        Args:
+            labels: The complete set, which replaces the labels of earlier calls.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        peer_labels = tuple(labels)
+        self._intake.post(lambda: self._owner.scheduler.feedback.set_peer_labels(peer_labels, time.monotonic()))
+
+    def last_will(self, argv: Sequence[str]) -> None:
+        """Register a command to run once if this process dies.
+
+        The command runs only when all worker processes are known to have exited. It does not run after a normal `stop`,
+        or if the machine or the fork server (the process that starts the workers) dies first.
+
+        Args:
+            argv: The program and its arguments. An empty sequence removes the command.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+        """
+        self._intake.post(partial(self._owner.supervisor.last_will, tuple(argv)))
+
+    # Reports, which change nothing.
+
+    @property
+    def fork_server_pid(self) -> int | None:
+        """Process ID of the fork server, which starts the worker processes, or `None` if it is not running."""
+        return self._owner.supervisor.fork_server_pid
+
+    @property
+    def failure(self) -> str | None:
+        """The error that has stopped this executor or kept it from starting, or `None`."""
+        return self._owner.failure
+
+    def labels(self) -> list[Label]:
+        """Return the labels that this executor has learned from its own measurements."""
+        return self._intake.call(self._owner.scheduler.labels.labels)
+
+    def reasons(self) -> list[Reason]:
+        """Return up to 500 recent scheduling decisions with their reasons, oldest first."""
+        return self._intake.call(self._owner.scheduler.reports.reasons)[-REASONS_MAX:]
+
+    def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
+        """Report whether an unfinished task is queued or running.
+
+        Args:
+            seq: The `seq` of a task that was offered and has not finished.
+            handler: The task's handler.
+            kind: The task's kind, as in `Task.kind`.
+
+        Returns:
+            The task's run time, process and lane, and its handler's concurrency. An unknown `seq` appears as queued.
+        """
+        return self._intake.call(lambda: self._owner.commands.place(seq, handler, kind))
+
+    def use(self, handlers: Collection[str]) -> Mapping[str, tuple[int, int]]:
+        """Count the queued and running tasks of some handlers, after applying all earlier `tune` calls.
+
+        Args:
+            handlers: Names of the handlers.
+
+        Returns:
+            A `(queued, running)` pair for each name.
+        """
+        return self._intake.call(partial(self._owner.commands.use, handlers))
+
+    def longest(self, count: int) -> list[RunningTask]:
+        """List the tasks that have been running for the longest time.
+
+        Args:
+            count: Maximum number of tasks.
+
+        Returns:
+            The key, handler, kind, lane and run time of each task, longest first.
+        """
+        return self._intake.call(lambda: self._owner.commands.longest(count))
+
+    def report_running(self, receive: Callable[[list[RunningTask]], None]) -> None:
+        """List all running tasks without waiting for the executor's thread.
+
+        Args:
+            receive: Called on that thread with the tasks, as `longest` returns them. It must not block.
+
+        Raises:
+            ExecutorStopped: The executor has stopped.
+            ExecutorFull: Too many calls are pending.
+        """
+        self._intake.post(lambda: receive(self._owner.commands.longest(sys.maxsize)))
+
+    def sources(self) -> list[SourceStatistics]:
+        """Return the state, handlers and latest error of every source."""
+        return self._intake.call(self._owner.sources.statistics)
+
+    def runs(self) -> Mapping[str, HandlerRuns]:
+        """Return run counts and timing histograms since the executor started, by handler name."""
+        return self._intake.call(self._owner.scheduler.tally.counts)
+
+    def statistics(self) -> ExecutorStatistics:
+        """Return a snapshot of the lanes, handlers, runners and task counts."""
+        return self._intake.call(self._owner.commands.statistics)

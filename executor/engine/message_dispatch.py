@@ -74,16 +74,17 @@ class MessageDispatch:
             case TasksRecalled(numbers=numbers):  # the runner gave them back without starting them
                 self._outcomes.recalled(runner_number, numbers, now)
             case TaskProgress():
-                task = self._scheduler.task(message.number)
+                task = self._scheduler.runners.task(message.number)
                 if task is not None:
                     progress = Progress(task.seq, task.key, message.done, message.total, message.note)
                     self.progress.append(progress)
             case TaskCost(number=number, cost=cost):
-                if (task := self._scheduler.task(number)) is not None:
+                if (task := self._scheduler.runners.task(number)) is not None:
                     self.costs.append((task.seq, cost))
-            case TasksOutput(texts=texts):
-                for _, number in self._scheduler.find(texts):
-                    if (task := self._scheduler.task(number)) is not None:
+            case TasksOutput():
+                texts = dict(message.texts)
+                for _, number in self._scheduler.runners.find(texts):
+                    if (task := self._scheduler.runners.task(number)) is not None:
                         self.output[task.key] = texts[task.seq]
             case TaskWaits():  # a task has started or stopped waiting for other tasks
                 self._scheduler.set_waiting(runner_number, message.number, waits=message.waits)

@@ -165,7 +165,7 @@ class OutcomeTracker:
         queued = self._scheduler.backlog.withdraw(lambda task: task.seq in seqs, now)
         for task in queued:
             self.end(task, unstarted_status)
-        sent = self._scheduler.find(seqs) if len(queued) < len(seqs) else []
+        sent = self._scheduler.runners.find(seqs) if len(queued) < len(seqs) else []
         for runner, number in sent:
             self._taken_back[number] = runner, unstarted_status
             if kill_after_s is not None:
@@ -222,7 +222,7 @@ class OutcomeTracker:
             ((handler, kind),) = kinds
             measured = [Sample(*row[1:]) for row in samples]
             self._scheduler.tally.done(handler, len(tasks))
-            self._scheduler.measured(handler, kind, measured, len(tasks), now)
+            self._scheduler.feedback.measured(handler, kind, measured, len(tasks), now)
         else:
             by_number = dict(zip(numbers, tasks_or_none, strict=True))
             counts = Counter((task.handler, task.kind) for task in tasks)
@@ -248,7 +248,7 @@ class OutcomeTracker:
 
     def abandoned(self, runner: int, rows: Sequence[ResultRow], now: float, *, can_be_killed: bool) -> bool:
         """Record tasks whose code could not be stopped. Return whether an outcome is held back."""
-        tasks = ((row, self._scheduler.task(row.number)) for row in rows)
+        tasks = ((row, self._scheduler.runners.task(row.number)) for row in rows)
         held = {row.number: row for row, task in tasks if task and (can_be_killed or task.lease)}
         self._held_back.setdefault(runner, {}).update(held)
         self.ended(runner, [row for row in rows if row.number not in held], now)
@@ -298,7 +298,7 @@ class OutcomeTracker:
         self._tally(started, Counter(failed), interrupted)
         self._record_samples(started, samples, unsuccessful, now)
         if is_batch_failure:
-            self._scheduler.batch_failed(failed[0], now)
+            self._scheduler.feedback.batch_failed(failed[0], now)
 
     def _tally(self, counts: Mapping[HandlerKind, int], failed: Counter[str], stopped: Counter[str]) -> None:
         """Update the scheduler's numbers of successful and failed runs.
@@ -321,7 +321,7 @@ class OutcomeTracker:
 
     def _report_runs(self, runner: int, succeeded: Collection[str], failed: Collection[str]) -> None:
         """Add to `reports` the names of handlers that succeeded or failed in this runner."""
-        source = self._scheduler.source(runner)
+        source = self._scheduler.runners.source(runner)
         if source is not None:
             self.reports.append(RunReport(source, succeeded, failed))
 
@@ -339,7 +339,7 @@ class OutcomeTracker:
                 by_kind[task.handler, task.kind].append(sample)
         for handler_kind, measured in by_kind.items():
             failures = unsuccessful.get(handler_kind, 0)
-            self._scheduler.measured(*handler_kind, measured, counts[handler_kind], now, unsuccessful=failures)
+            self._scheduler.feedback.measured(*handler_kind, measured, counts[handler_kind], now, unsuccessful=failures)
 
     def unsendable(self, runner: int, number: int, why: str, now: float) -> None:
         """Fail a task that cannot be serialized for its runner."""
@@ -385,7 +385,7 @@ class OutcomeTracker:
         self.recalled(runner, [number for number, status in statuses if status is Status.RETURNED], now)
         started = [(number, status) for number, status in statuses if status is not Status.RETURNED]
         fatal_status = next((status for _, status in started if status in _FATAL_STATUSES), None)
-        if fatal_status is not None and len(started) > 1 and self._scheduler.runs_batch_handler(runner):
+        if fatal_status is not None and len(started) > 1 and self._scheduler.runners.runs_batch_handler(runner):
             why = f"{name} ended ({how})" if killed is None else killed.why
             self._batch_died(runner, [number for number, _ in started], fatal_status, why, now)
             return
@@ -406,7 +406,7 @@ class OutcomeTracker:
             if status in _FATAL_STATUSES:
                 self._scheduler.tally.failed(task.handler)
             self.end(task, status, text)
-            source = self._scheduler.source(runner)
+            source = self._scheduler.runners.source(runner)
             if source is not None and status in _FATAL_STATUSES:
                 self.deaths.append(Death(source, task, status, text))
 
@@ -423,9 +423,9 @@ class OutcomeTracker:
             self._add(template._replace(seq=task.seq, key=task.key, fault=fault))
         first = next(iter(tasks.values()))
         self._scheduler.tally.failed(first.handler, len(tasks))
-        self._scheduler.batch_failed(first.handler, now)
+        self._scheduler.feedback.batch_failed(first.handler, now)
         self._report_runs(runner, (), [first.handler])
-        if (source := self._scheduler.source(runner)) is not None:
+        if (source := self._scheduler.runners.source(runner)) is not None:
             self.deaths.append(Death(source, first, status, template.error or why))
 
 

@@ -84,7 +84,7 @@ class OwnerCommands:
             if not runner.is_ready:
                 runner.kill(STOPPED)
                 continue
-            if unfinished_numbers := self._scheduler.numbers(runner.number):
+            if unfinished_numbers := self._scheduler.runners.numbers(runner.number):
                 runner.recall(unfinished_numbers)  # the runner gives back the tasks that have not started
             runner.announce_shutdown(unfinished_numbers, self.grace_ends_at_s)
             runner.drain(now)  # it exits after finishing the others
@@ -110,13 +110,13 @@ class OwnerCommands:
         if now >= self._interrupt_at_s and not self._has_interrupted:
             self._has_interrupted = True
             for runner in self._supervisor.runners.values():
-                self._interrupt_for_shutdown(runner, self._scheduler.numbers(runner.number))
+                self._interrupt_for_shutdown(runner, self._scheduler.runners.numbers(runner.number))
 
     def announce_shutdown(self, seqs: frozenset[int], *, interrupt: bool) -> None:
         """Notify tasks of a shutdown that leaves this executor running, such as that of a remote worker's node."""
         if interrupt:
             self.return_queued(seqs, (), ())
-        for runner, numbers in self._by_runner(self._scheduler.find(seqs)):
+        for runner, numbers in self._by_runner(self._scheduler.runners.find(seqs)):
             runner.announce_shutdown(numbers, math.inf)
             if interrupt:
                 runner.recall(numbers)
@@ -158,7 +158,7 @@ class OwnerCommands:
         return bool(queued or sent)
 
     def _finishes_when_cancelled(self, number: int) -> bool:
-        task = self._scheduler.task(number)
+        task = self._scheduler.runners.task(number)
         handler = None if task is None else self._handlers.get(task.handler)
         return handler is not None and handler.finishes_when_cancelled
 
@@ -215,7 +215,7 @@ class OwnerCommands:
         place = TaskPlace(handler_running=running, handler_max=0 if limit == UNLIMITED else limit, lane=lane)
         if usage is not None:
             place = replace(place, adaptive_limit=usage.adaptive_limit)
-        for runner_number, task_number in self._scheduler.find({seq}):
+        for runner_number, task_number in self._scheduler.runners.find({seq}):
             runner = self._supervisor.runners[runner_number]
             since_s = dict(runner.running()).get(task_number)
             if since_s is not None:
@@ -228,11 +228,11 @@ class OwnerCommands:
         # The scheduler reports each runner's load, and the supervisor knows its process ID.
         runners = tuple(
             replace(report, pid=supervised[report.number].pid)
-            for report in self._scheduler.runners()
+            for report in self._scheduler.reports.runners()
             if report.number in supervised
         )
         return ExecutorStatistics(
-            lanes=self._scheduler.lanes(),
+            lanes=self._scheduler.reports.lanes(),
             handlers=self._scheduler.labels.statistics(),
             workers=tuple(runner.pid for runner in runners if runner.pid),
             done=counts[Status.DONE],
@@ -247,9 +247,15 @@ class OwnerCommands:
 
     def _running(self) -> list[tuple[Task, float]]:
         """Return each running task with its start time."""
-        busy = (runner for runner in self._supervisor.runners.values() if self._scheduler.has_tasks(runner.number))
+        busy = (
+            runner for runner in self._supervisor.runners.values() if self._scheduler.runners.has_tasks(runner.number)
+        )
         rows = (row for runner in busy for row in runner.running())
-        return [(task, started_s) for number, started_s in rows if (task := self._scheduler.task(number)) is not None]
+        return [
+            (task, started_s)
+            for number, started_s in rows
+            if (task := self._scheduler.runners.task(number)) is not None
+        ]
 
     def _running_s(self) -> dict[str, float]:
         now, totals = time.monotonic(), dict[str, float]()

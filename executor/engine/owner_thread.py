@@ -22,15 +22,15 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 
-from quorate.executor.engine.callbacks import Callbacks
 from quorate.executor.engine.handler_table import HandlerTable
 from quorate.executor.engine.intake import CheckRequests, Intake, Item
 from quorate.executor.engine.message_dispatch import MessageDispatch
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.engine.owner_commands import STOPPED, OwnerCommands
-from quorate.executor.engine.reporter import Reporter
+from quorate.executor.engine.reporter import Callbacks, Reporter
 from quorate.executor.engine.runner_requests import control_runner, forward_deaths, send_batch
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.engine.source_versions import SourceVersions
@@ -47,8 +47,8 @@ from quorate.executor.running.system.gauges import Gauges
 from quorate.executor.scheduling.capacity_view import FAILED_STARTS_MAX
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Instruction, Send, Start
-from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.values.task import Limits, LogForm, Status, Task
+from quorate.executor.scheduling.scheduler import Scheduler, SchedulerSettings
+from quorate.executor.values.task import LogForm, Status, Task
 
 log = logging.getLogger(__name__)
 
@@ -61,6 +61,17 @@ GAUGES_S, IDLE_GAUGES_S = 1.0, 5.0  # intervals between readings of memory use a
 HOOKS_S = 2.0  # at shutdown, stop hooks also get this long after the grace period
 UNTRIED_S = 2.0  # a runner that exits this soon after it was ready, without a task, has failed to start
 EXIT_WAIT_S = 4.0  # time for killed processes to exit
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OwnerSettings:
+    """The checked arguments of `Executor`, which describes them."""
+
+    scheduling: SchedulerSettings
+    guarantee: Guarantee
+    task_log: LogForm | None
+    worker_memory_mb: int | None
+    memory_mb: int | None
 
 
 class OwnerThread:
@@ -80,16 +91,7 @@ class OwnerThread:
         handlers: dict[str, Handler],
         intake: Intake,
         callbacks: Callbacks,
-        *,
-        workers: int,
-        cores: int,
-        slots: int | None,
-        limits: Limits,
-        guarantee: Guarantee,
-        task_log: LogForm | None,
-        worker_memory_mb: int | None,
-        memory_mb: int | None,
-        gather_gap_s: float,
+        settings: OwnerSettings,
     ) -> None:
         self.failure: str | None = None
         self.is_up = threading.Event()
@@ -99,33 +101,22 @@ class OwnerThread:
         self._callbacks = callbacks
         self._table = HandlerTable(handlers)
         declarations = self._table.handlers_and_checks  # a live mapping of everything that runners can call, by name
-        self.labels = Labels(declarations)
-        self.scheduler = Scheduler(
-            self.labels,
-            handlers=declarations,
-            workers=workers,
-            cores=cores,
-            slots=slots,
-            limits=limits,
-            source=sources[0],
-            uses_admission=callbacks.capacity is not None,
-            gather_gap_s=gather_gap_s,
-        )
+        self.scheduler = Scheduler(Labels(declarations), declarations, settings.scheduling, sources[0])
         self._outcomes = OutcomeTracker(self.scheduler, separate_done=callbacks.done is not None)
         self.versions = SourceVersions(sources[0])
         self.sources = SourceChanges(
-            self.versions, self._table, self.scheduler, self._outcomes, guarantee, self.is_up.is_set
+            self.versions, self._table, self.scheduler, self._outcomes, settings.guarantee, self.is_up.is_set
         )
         for source in sources[1:]:
             self.sources.add(source, time.monotonic())
-        self.supervisor = RunnerSupervisor(intake.fd, task_log, worker_memory_mb)
+        self.supervisor = RunnerSupervisor(intake.fd, settings.task_log, settings.worker_memory_mb)
         self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor, self._table.handlers)
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
         self._reporter = Reporter(self.scheduler, self._outcomes, self.dispatch, intake, callbacks)
         self._taken_items: deque[Item] = deque()  # taken from the intake, and still to be handled in this turn
         self._next_tick_s = 0.0
         self._next_gauges_s = 0.0
-        self._gauges = Gauges(memory_mb=memory_mb)
+        self._gauges = Gauges(memory_mb=settings.memory_mb)
 
     # The thread.
 
@@ -242,11 +233,11 @@ class OwnerThread:
         if self.on_tick is not None:
             self.on_tick(now)
         for runner in supervisor.runners.values():
-            if runner.is_ready and scheduler.has_tasks(runner.number):
+            if runner.is_ready and scheduler.runners.has_tasks(runner.number):
                 scheduler.inspect_running(runner.number, runner.running(), now)
             if runner.drain_started_at_s is None:
                 continue
-            if len(scheduler.numbers(runner.number)) > len(self._outcomes.held_back(runner.number)):
+            if len(scheduler.runners.numbers(runner.number)) > len(self._outcomes.held_back(runner.number)):
                 runner.last_busy_at_s = now
             elif now > max(runner.drain_started_at_s, runner.last_busy_at_s) + BACKGROUND_S + HOOKS_S:
                 runner.kill(KillReason(why="the worker did not exit after draining"))
@@ -315,7 +306,7 @@ class OwnerThread:
 
     def _handle_exit(self, runner: Runner, now: float) -> None:
         """End or requeue the tasks of a runner that has exited. All its messages must have been dispatched."""
-        task_numbers = self.scheduler.numbers(runner.number)
+        task_numbers = self.scheduler.runners.numbers(runner.number)
         statuses = runner.final_statuses(task_numbers)
         name, how = runner.name, runner.how_it_ended
         self._outcomes.runner_ended(runner.number, statuses, name=name, how=how, killed=runner.killed, now=now)

@@ -28,7 +28,7 @@ class Context:
         kind: The `kind` option of the submit, or an empty string.
         trace: The W3C `traceparent` of the submit, or an empty string.
         lost_attempts: Number of earlier attempts that ended without an outcome, for example because a worker died.
-        metadata: The value of `NewTask.metadata`, for libraries such as `quorate.celery`.
+        metadata: The value of `NewTask.metadata`, for libraries such as `quorate.django_tasks`.
         report: Function that receives the values passed to `progress`.
         report_cost: Function that receives the value passed to `correct_cost`.
         is_cancelled: Function that provides the value of `cancelled`.

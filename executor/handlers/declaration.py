@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import math
 from dataclasses import dataclass, field, replace
-from typing import NamedTuple
 
-from quorate.executor.errors import HandlerError, TimeLimitExceeded
+from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.batch import Batch
 from quorate.executor.handlers.guarantee import (
     CHECK_OF,
@@ -24,13 +23,6 @@ from quorate.executor.values.task import Lane, Resource
 
 NAME_CHARS_MAX = 200
 RATE_MAX = 1_000_000
-
-
-class TimeLimit(NamedTuple):
-    """The option that set a handler's time limit, as errors name it, and the exception that is raised at the limit."""
-
-    option: str = "timeout_s"
-    error: type[TimeLimitExceeded] = TimeLimitExceeded
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

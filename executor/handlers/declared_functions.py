@@ -30,11 +30,6 @@ def note_handler(function: Callable[..., Any], declaration: Handler) -> None:
     _declared[id(function)] = _by_name[name] = declared
 
 
-def note_function(function: Callable[..., Any], name: str) -> None:
-    """Record that callers may submit `function`, such as a Celery task, in place of the handler `name`."""
-    _declared[id(function)] = DeclaredFunction(function, name, None, "", is_batch=False)
-
-
 def named_function(name: str) -> DeclaredFunction | None:
     """Return the declaration of the handler `name`, if it is declared in this process."""
     return _by_name.get(name)

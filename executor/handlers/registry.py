@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.batch import ANY_PARAMETERS, Batch
 from quorate.executor.handlers.call import require_list_parameter
 from quorate.executor.handlers.check_option import read_check
-from quorate.executor.handlers.declaration import Handler, TimeLimit, parse_lane
+from quorate.executor.handlers.declaration import Handler, parse_lane
 from quorate.executor.handlers.declared_functions import declared_function, note_handler
 from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
@@ -58,7 +58,6 @@ class RegisteredHandler:
     converts_all: bool = False
     checked: RegisteredHandler | None = None
     setup: Callable[[], object] | None = None
-    time_limit: TimeLimit = TimeLimit()  # noqa: RUF009 - it is immutable
 
     @property
     def wants_context(self) -> bool:
@@ -72,11 +71,6 @@ _registered: dict[str, RegisteredHandler] = {}
 def registered() -> Mapping[str, RegisteredHandler]:
     """Return the handlers declared in this process, by name."""
     return _registered
-
-
-def set_time_limit(name: str, time_limit: TimeLimit) -> None:
-    """Change how the time limit of a declared handler appears to its code, for a library with its own conventions."""
-    _registered[name] = replace(_registered[name], time_limit=time_limit)
 
 
 @overload

@@ -4,7 +4,6 @@ Start with `runners/messages.py`, which defines the messages that every kind of 
 
 - `runners/` is the node's side of a worker process, `worker_process/` is the worker's side, and `ipc/` connects them.
 - `languages/` loads Java and C handlers into a worker process.
-- `remote_workers/` is the node's side of remote workers. Their protocol and the Python worker are in `executor/rpc/`,
-  whose path is public.
+- `remote_workers/` is the node's side of remote workers. Their protocol is in `executor/rpc/`, whose path is public.
 - `system/` reads resource limits and usage from the operating system.
 """

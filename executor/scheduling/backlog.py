@@ -66,7 +66,7 @@ class SchedulerBacklog:
         lane_means: The mean run time of the tasks that recently arrived in each lane.
         loads: How many worker slots the sent tasks occupy, for admission control. `SLOT` stands for one slot, and a
             short task occupies a fraction of that. See `update_loads` for the keys.
-        needs_runners: Set when an unused pool receives a queue, so that the scheduler starts the pool's runners.
+        needs_staffing: Whether runners may have to be started or resized, as when an unused pool receives a queue.
         unproven: Handlers whose newly deployed version may still be rolled back. They are treated as unknown, so only
             a few tasks run at a time.
     """
@@ -82,7 +82,7 @@ class SchedulerBacklog:
         self.rates: Mapping[str, float] = {}
         self.outages = Outages()
         self.gather_gap_s = math.inf
-        self.needs_runners = False
+        self.needs_staffing = True
         self.unproven: set[str] = set()
         self._labels = labels
         self._handlers = handlers
@@ -457,7 +457,7 @@ class SchedulerBacklog:
         `is_wanted` gives the pool one runner, and `is_used` gives it its full size.
         """
         if not pool.is_used:
-            pool.is_wanted = pool.is_used = self.needs_runners = True
+            pool.is_wanted = pool.is_used = self.needs_staffing = True
 
     def _pool_and_lane(self, handler: str, kind: str, *, alone: bool) -> tuple[Pool, Lane]:
         form, is_separate = self._labels.form(handler, kind, alone=alone), self._labels.is_separate(handler, kind)

@@ -150,7 +150,7 @@ MUTANTS: dict[str, Mutant] = {
         )
     ),
     "Each node counts a named limit by itself": Mutant(
-        (Edit("cluster/node/permits/needs.py", "{parts[limit.scope]}", "{parts[limit.scope]}@{node}"),)
+        (Edit("cluster/node/permits/needs.py", "if limit.scope == NODE:", "if limit.scope != TENANT:"),)
     ),
     "The retry of a dead task is checked only under its new key": Mutant(
         (Edit("cluster/node/lifecycle/steps.py", "(*task.record.retry_of, task.key), None", "(task.key,), None"),)

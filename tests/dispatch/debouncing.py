@@ -20,7 +20,6 @@ from quorate.cluster.values.refusals import encode_new_task, order_of
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.consensus import Outcome
 from tests.dispatch.invariants import Violation
-from tests.dispatch.kafka import TOPIC
 from tests.dispatch.scenario import Edit
 
 if TYPE_CHECKING:
@@ -153,7 +152,7 @@ class Debouncing:
     def is_superseded(self, key: int, value: bytes) -> bool:
         """Return whether this record of the task topic will never run."""
         try:
-            return self._table.is_superseded(key, revision_of(decode_logged(TOPIC, value)[1]))
+            return self._table.is_superseded(key, revision_of(decode_logged(value)[1]))
         except RecordError:
             return False
 

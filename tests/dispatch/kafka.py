@@ -81,7 +81,7 @@ class Partition:
                 break
             rows.append((offset, *self.records[offset]))
             bytes_max -= len(self.records[offset][1])
-        return group_records(TOPIC, *map(list, zip(*rows, strict=True))) if rows else [], stop
+        return group_records(*map(list, zip(*rows, strict=True))) if rows else [], stop
 
 
 class Kafka:
@@ -121,7 +121,7 @@ class Kafka:
             offsets += range(checkpoint.position if checkpoint else start, len(partition.records))
             for key, value in (partition.records[offset] for offset in offsets if offset >= start):
                 with suppress(RecordError):
-                    found.append((key, decode_logged(TOPIC, value)[1]))
+                    found.append((key, decode_logged(value)[1]))
         return found
 
     def unfinished_keys(self) -> BitMap64:
@@ -138,7 +138,7 @@ class Kafka:
         elif topic == TOPIC:
             partition, after = self.partitions[self.number_of(key) if number is None else number], 0
             with suppress(RecordError):
-                queue, body = decode_logged(topic, value)
+                queue, body = decode_logged(value)
                 envelope = decode_envelope(body)
                 self._world.invariants.dependencies.stored(decode_key(key), queue, envelope)
                 self._world.invariants.stored(decode_key(key), envelope)

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from tests.dispatch.world import World
 
 CHORES_S = 0.25
+RESULT_FLOOR = 10  # in some scenarios, the tasks with lower keys store a result even for None
 
 
 @dataclass(frozen=True)
@@ -72,9 +73,7 @@ class Node(FlowSite):
         )
         limits = SimpleNamespace(rules=lambda: world.rules, state=LimitsState, has_changed=Event())
         limits.table = SimpleNamespace(state=LimitsState())
-        others = SimpleNamespace(
-            support_named_limits=True, older_than=lambda _feature: [], refresh_workers=lambda: None
-        )
+        others = SimpleNamespace(older_than=lambda _feature: [], refresh_workers=lambda: None)
         others.directory_with_own = lambda: directory
         parts: dict[str, Any] = {
             "settings": _Settings(name, name),
@@ -87,6 +86,7 @@ class Node(FlowSite):
             "limits": limits,
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT, routing=()),
             "others": others,
+            "result_floor": lambda: RESULT_FLOOR if world.scenario.seed % 5 == 4 else 0,
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)
         tables = {"cancels": self.keys.cancels, "orders": self.keys.orders, "permits": self.keys.permits}
@@ -151,7 +151,6 @@ class Node(FlowSite):
             may_own=self.is_voter and not self.is_stopping,
             is_drained=self.is_drained,
             count=self._world.scenario.partitions,
-            is_new_cluster=True,
         )
         command = self.holdings.step(self.keys.table.state, condition, self.scanner.released(), self._world.now)
         self.scanner.assign(self.holdings.grants)

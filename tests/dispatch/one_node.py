@@ -95,7 +95,6 @@ class State:
     permits: TaskPermits = field(default_factory=lambda: TaskPermits(Account(PermitsTable())))
     address: str = "here"
     name: str = "n1"
-    are_upgraded: bool = True
     is_drained: bool = False
     is_connected: bool = True
     absent: set[str] = field(default_factory=set)
@@ -133,9 +132,6 @@ class State:
 
     def limits(self, handler: str) -> list[Limit]:
         return self.limits_by_handler.get(handler, [])
-
-    def may_use_permits(self) -> bool:
-        return self.are_upgraded
 
     def batch(self, handler: str) -> Batch | None:
         return None if handler in self.absent else self.batches.get(handler)

@@ -6,6 +6,8 @@ import math
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from msgspec import structs
+
 from quorate.cluster.node.flow import gathering
 from quorate.cluster.node.flow.gathering import Gathering
 from quorate.cluster.values.log.records import Source
@@ -148,7 +150,9 @@ GATHERING_MUTANTS = {
     "a-success-is-gathered-too-long": Mutant((gathering, "GATHER_S", 1.0), HELD, lambda seed: backlog(seed, 0.3)),
     "a-fresh-success-is-gathered-too-long": Mutant((gathering, "FRESH_GATHER_S", 1.0), HELD, _trickle),
     "a-handler-is-never-awaited": Mutant((gathering, "HANDLER_AWAITED_S", 0.0), HELD, _trickle),
-    "an-awaited-handler-is-not-shared": Mutant(_announcing(lambda sent: sent._replace(handlers=())), HELD, _trickle),
+    "an-awaited-handler-is-not-shared": Mutant(
+        _announcing(lambda sent: structs.replace(sent, handlers=())), HELD, _trickle
+    ),
     "an-awaited-handler-is-named-once": Mutant((gathering, "SHARE_EVERY_S", 600.0), HELD, _joining_after_a_wait),
     "a-fresh-task-is-gathered": Mutant((gathering, "FRESH_S", 0.0), HELD, _fresh_beside_long),
     "an-ordered-task-is-gathered": Mutant(_ignoring(_unordered), HELD, _two_orders),

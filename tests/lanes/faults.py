@@ -73,7 +73,7 @@ def _cancel_some(world: World, until_s: float) -> None:
             waiting = world.scheduler.backlog.withdraw(lambda task: task.seq == seq, world.now)
             for task in waiting:
                 world.end(task, Status.CANCELLED)
-            for _, number in world.scheduler.find({seq}):
+            for _, number in world.scheduler.runners.find({seq}):
                 assert not waiting
-                assert world.scheduler.task(number) is not None
+                assert world.scheduler.runners.task(number) is not None
         world.after(world.rng.expovariate(10.0), lambda: _cancel_some(world, until_s))

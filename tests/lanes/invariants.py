@@ -29,7 +29,7 @@ from quorate.executor.scheduling.pools.instructions import Send
 from quorate.executor.scheduling.pools.pool import Pool
 from quorate.executor.scheduling.pools.runner_load import RunnerState
 from quorate.executor.scheduling.pools.sizing import IO_PROCESSES_MAX
-from quorate.executor.scheduling.views import lane_slots
+from quorate.executor.scheduling.reports import lane_slots
 from quorate.executor.values.task import Form, Lane, Task
 from tests.lanes.accounting import SentBatch, TaskAccounting, Violation, check_counters
 from tests.lanes.world import SILENT_S, World
@@ -148,11 +148,11 @@ class Invariants(TaskAccounting):
 
     def _check_cached_views(self, world: World) -> None:
         scheduler = world.scheduler
-        for pool, state in scheduler.snapshot().pools.items():
+        for pool, state in scheduler.reports.snapshot().pools.items():
             assert pool.busy or state == _pool_state(pool), "cached state of a pool"
-        if scheduler._lane_slots is None:
-            scheduler.rooms()
-        assert scheduler._lane_slots in (None, lane_slots(scheduler.pools)), "cached slots of the lanes"
+        if scheduler.reports._lane_slots is None:
+            scheduler.reports.rooms()
+        assert scheduler.reports._lane_slots in (None, lane_slots(scheduler.pools)), "cached slots of the lanes"
 
     def _check_queues(self, world: World, queues: list[HandlerQueue]) -> None:
         count = sum(queue.queued for queue in queues)
@@ -299,7 +299,7 @@ class Invariants(TaskAccounting):
 
     def _check_memory(self, world: World) -> None:
         if world.scheduler_is_guarded:
-            rooms = world.scheduler.rooms()
+            rooms = world.scheduler.reports.rooms()
             self.check(world, not any(rooms.values()), "L9", f"short of memory, and there is room: {rooms}")
             spares = [pool.spares for pool in world.scheduler.pools.values()]
             self.check(world, not any(spares), "L9", f"short of memory, and there are spares: {spares}")
@@ -354,7 +354,7 @@ class Invariants(TaskAccounting):
         self.check(world, pool.spares == 0, "L11", f"{pool.spares} spares at the end")
         self.check(world, wanted <= alive <= wanted + 1, "L11", f"{alive} processes at the end, {wanted} needed")
         self.check(world, quick >= pool.reserve + 1, "L11", f"{quick} quick processes, reserve {pool.reserve}")
-        self.check(world, len(world.scheduler.reasons()) <= 1_000, "L11", "reasons")
+        self.check(world, len(world.scheduler.reports.reasons()) <= 1_000, "L11", "reasons")
 
     def stuck(self, world: World) -> None:
         some = [str(task) for task in list(world.open.values())[:3]]

@@ -106,6 +106,6 @@ MUTANTS: dict[str, Mutant] = {
     "the silent are awaited": _mutant(PoolUpkeep, "tick", _tick_without_hello_limit),
     "nothing is recalled": _mutant(OverrunWatch, "_recall", lambda *rest: None),
     "dead runners are not replaced": _mutant(
-        Scheduler, "gone", lambda self, runner, now, **rest: self._runners.pop(runner, None)
+        Scheduler, "gone", lambda self, runner, now, **rest: self.runners.pop(runner, None)
     ),
 }

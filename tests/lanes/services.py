@@ -19,7 +19,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.scheduling.capacity.limiter import Limiter
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Send, Start
-from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.scheduling.scheduler import Scheduler, SchedulerSettings
 from quorate.executor.values.task import Sample, Task
 
 SLOTS = 255  # what an event loop offers to long tasks
@@ -139,7 +139,7 @@ class Scheduled(Calls):
         super().__init__(service, seed)
         self._offered = 0
         handlers = {"call": Handler(name="call", is_async=True)}
-        self.scheduler = Scheduler(Labels(handlers), handlers=handlers, workers=2, cores=2)
+        self.scheduler = Scheduler(Labels(handlers), handlers, SchedulerSettings(workers=2, cores=2))
 
     def _turn(self) -> None:
         if self._offered < 2 * SLOTS:
@@ -157,4 +157,4 @@ class Scheduled(Calls):
         self._offered -= 1
         self.scheduler.ended(runner, [number], self.now)
         sample = Sample(self.now - started_s, CPU_S, self.now - started_s - CPU_S)
-        self.scheduler.measured("call", "", [sample], 1, self.now, unsuccessful=not has_succeeded)
+        self.scheduler.feedback.measured("call", "", [sample], 1, self.now, unsuccessful=not has_succeeded)

@@ -17,7 +17,7 @@ from quorate.executor.scheduling.capacity.program_costs import ProgramsUse
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools import upkeep
 from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
-from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.scheduling.scheduler import Scheduler, SchedulerSettings
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Lane, Limits, Sample, Status, Task
 from tests.lanes.plan import Fault, Plan, Stream
@@ -52,7 +52,7 @@ class World:
         self.handlers: dict[str, Handler] = {}
         self.labels = Labels(self.handlers)
         self.scheduler = Scheduler(
-            self.labels, handlers=self.handlers, workers=plan.workers, cores=plan.cores, slots=plan.slots
+            self.labels, self.handlers, SchedulerSettings(workers=plan.workers, cores=plan.cores, slots=plan.slots)
         )
         self.limits = Limits()
         self.tuned_s = -100.0
@@ -143,7 +143,7 @@ class World:
     def _fetch(self) -> None:
         if not self.handlers:
             return
-        rooms = self.scheduler.rooms()
+        rooms = self.scheduler.reports.rooms()
         for lane, topic in self.topics.items():
             count = min(len(topic), rooms[lane]) if self.plan.by_room else len(topic)
             if count > 0:
@@ -157,7 +157,7 @@ class World:
         for instruction in self.scheduler.instructions(self.now):
             self._observer.instructed(self, instruction)
             self._carry_out(instruction)
-        self.scheduler.label_changes()
+        self.scheduler.feedback.label_changes()
         self._observer.turned(self)
         if self.now > self.plan.end_s and not self.open and not self._is_settling:
             self._is_settling = True
@@ -252,7 +252,7 @@ class World:
             mean_s = self.labels.mean_s(handler, kind)
             sampled = some[:: 16 if mean_s is not None and mean_s < SAMPLED_BELOW_S else 1]
             samples = [Sample(run.wall_s, run.wall_s * cpu, run.wall_s * (1 - cpu)) for run in sampled]
-            self.scheduler.measured(handler, kind, samples, len(some), self.now)
+            self.scheduler.feedback.measured(handler, kind, samples, len(some), self.now)
 
     def die(self, runner: SimulatedRunner, *, blamed: int | None = None, status: Status = Status.DIED) -> None:
         """Simulate a crash or kill: settle the runner's tasks, then report that it is gone."""

@@ -151,7 +151,7 @@ HOOKS: Final = {
     ),
     "before-claim": Hook(target="quorate.consensus.key_calls:KeyCalls.claim_future", concerns=_of_pairs),
     "after-claim": Hook(target=ANSWER, concerns=_answered(Operation.CLAIM)),
-    "before-run": Hook(target="quorate.executor.engine.task_calls:TaskCalls.offer", concerns=_offered),
+    "before-run": Hook(target="quorate.executor.engine.executor:Executor.offer", concerns=_offered),
     "after-outcome": Hook(target=STORE, concerns=_stored("results")),
     "after-result": Hook(target=EXECUTE, concerns=_of_pairs),
     "mark-sent": Hook(target=EXECUTE, concerns=_of_pairs, is_after=True),

@@ -19,8 +19,8 @@ from functools import partial
 from importlib import import_module
 from pathlib import Path
 
-from cluster import Client, ResultGone  # as programs of 0.1 did
-from quorate.celery import Celery
+from quorate import Client, ResultGone
+from quorate.cluster.celery_apps.imitation_calls import stored_result
 from tests.waiting import until_finished
 
 SET_FLAGS, UP = 0x8914, 0x1  # SIOCSIFFLAGS, IFF_UP
@@ -170,8 +170,10 @@ def look_at_0_5(client: Client, made: dict, notes: Path) -> dict:
     found["repaired job"] = client.result(repaired, WITHIN_S)
     if "chord" in made:  # only 0.5 and 0.6 stored workflows of the Celery imitation
         client.resume("handler:double")
-        workflows = Celery("capsule", broker="quorate://")
-        found["Celery workflows"] = [workflows.AsyncResult(made[name]).get(WITHIN_S) for name in ("chord", "replaced")]
+        sys.path.insert(0, str(notes.parent))
+        app = import_module("capsule_handlers").app
+        found["Celery workflows"] = [stored_result(made[name], WITHIN_S) for name in ("chord", "replaced")]
+        found["in Celery's backend"] = [app.AsyncResult(made[name]).get(WITHIN_S) for name in ("chord", "replaced")]
     found |= look_at_0_4(client, made, notes)
     found["were waiting"] = sorted({*found["were waiting"], *states(added)})
     found["runs of on_dead"] = sum(line.startswith("mark_failed ") for line in notes.read_text().splitlines())

@@ -58,6 +58,7 @@ SINCE_0_5 = {
     "unneeded": ["cancelled"],
     "repaired job": ["", 3],
     "Celery workflows": [180, 12],
+    "in Celery's backend": [180, 12],
     "runs of on_dead": 1,
 }
 SINCE_0_6 = {
@@ -73,7 +74,7 @@ SINCE_0_6 = {
     "failed Celery task": "FAILURE",
 }
 SINCE_0_7 = {
-    **{name: value for name, value in SINCE_0_6.items() if name != "Celery workflows"},
+    **{name: value for name, value in SINCE_0_6.items() if name not in ("Celery workflows", "in Celery's backend")},
     "fan-out is known": datetime.now(UTC) < YEAR_ENDS_AT["0.7"],
     "results of celery worker": list(range(300, 330, 3)),
     "failed on celery worker": ["dead"],
@@ -82,11 +83,26 @@ SINCE_0_7 = {
 NAMESPACE = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
 
 
+def apply_upgrade_steps(root: Path) -> None:
+    """Change the cluster's handlers as the changelog says. They are a program, and not stored data."""
+    module, cluster_file = root / "capsule_handlers.py", root / "here/cluster.json"
+    source = module.read_text().replace("from executor import", "from quorate.executor import")
+    if "quorate.celery" in source:
+        (root / "backend").mkdir()
+        source = source.replace("from quorate.celery import", "from celery import")
+        source = source.replace('broker="quorate://"', f'broker="quorate://", backend="file://{root}/backend"')
+        cluster = json.loads(cluster_file.read_text())
+        cluster["handlers"].append("quorate.cluster.celery_apps.imitation_calls")  # as `quorate up --handlers` does
+        cluster_file.write_text(json.dumps(cluster))
+    module.write_text(source)
+
+
 def opened(release: str, stored_at: Path) -> dict:
     """Unpack the three nodes and the broker that `release` stored, start them, and return what they contain."""
     shutil.rmtree(stored_at, ignore_errors=True)
     unpack(HERE / f"{release}-cluster.tar.xz", stored_at.parent)
     try:
+        apply_upgrade_steps(stored_at)
         done = subprocess.run(
             [*NAMESPACE, sys.executable, str(HERE / "open_cluster.py"), release, str(stored_at)],
             capture_output=True,

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
@@ -78,22 +77,4 @@ def test_a_silent_node_is_not_promoted_but_a_running_one_replaces_a_dead_voter(s
     assert "--join" in refused.why
     spare.resume()
     assert toggle(scenario, follower, spare.name).outcome is CallOutcome.COMMITTED
-    assert toggle(scenario, follower, dead.name).outcome is CallOutcome.COMMITTED
-
-
-def test_under_a_leader_that_reports_no_progress_a_node_counts_its_own_connections(
-    scenario: Scenario, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    leader = scenario.leader()
-    follower, dead = scenario.others(leader)
-    send = leader.links.send
-
-    def send_as_0_6(peer: str, message: dict[str, Any]) -> bool:
-        return send(peer, {name: value for name, value in message.items() if name != "progress"})
-
-    monkeypatch.setattr(leader.links, "send", send_as_0_6)
-    dead.crash(power=False)
-    scenario.until(lambda: dead.name not in follower.replica.raft.library.connected(), within_s=10.0)
-
-    assert toggle(scenario, follower, follower.name).outcome is CallOutcome.REFUSED
     assert toggle(scenario, follower, dead.name).outcome is CallOutcome.COMMITTED

@@ -7,9 +7,7 @@ from importlib import import_module
 import pytest
 
 
-@pytest.mark.parametrize(
-    "door", ["quorate", "quorate.celery", "quorate.cluster", "quorate.consensus", "quorate.executor"]
-)
+@pytest.mark.parametrize("door", ["quorate", "quorate.cluster", "quorate.consensus", "quorate.executor"])
 def test_every_public_name_is_there(door: str) -> None:
     module = import_module(door)
     assert len(set(module.__all__)) == len(module.__all__)

@@ -26,9 +26,10 @@ from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.broadcasts import Broadcasts, Listener
 from quorate.cluster.values.broadcasts import Broadcast
 from quorate.cluster.values.errors import QuorateError, Refused
+from quorate.cluster.worker.node_list import NodeList
 from quorate.cluster.worker.worker import Worker
 from quorate.executor import ExecutorError
-from quorate.executor.internal_api import Access, NodeList
+from quorate.executor.internal_api import Access
 
 TICK_S = 0.2  # how often the connector looks at its parent and at overdue tasks
 STARTING_TICK_S = 0.02
@@ -52,10 +53,10 @@ class Session(logging.Handler):
         self._unsent = queue.SimpleQueue[links.FromConnector]()  # Celery may not read for a long time
         self._is_leaving = threading.Event()
         addresses, access = api_access("", "", "", "")
-        nodes = NodeList(",".join(addresses), access or Access(), insecure=True, spread=False)  # api_access checks
+        nodes = NodeList(",".join(addresses), access or Access(), insecure=True)  # api_access checks
         nodes.shuffle()
         new_executor = partial(self._new_executor, celery_pid)
-        self._worker = Worker(start.name, nodes, access or Access(), new_executor, awaits_upgrade=True)
+        self._worker = Worker(start.name, nodes, access or Access(), new_executor)
         self.receive(start.consume)
         self.receive(start.prefetch)
         _spawn("to-celery", self._send_all)

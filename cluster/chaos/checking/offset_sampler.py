@@ -10,7 +10,7 @@ import time
 from contextlib import suppress
 
 from quorate.cluster.chaos.checking.history import OffsetSample
-from quorate.cluster.kafka.queries.uncommitted_keys import uncommitted_keys
+from quorate.cluster.kafka.queries.open_records import uncommitted_keys
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.watched_thread import WatchedThread
 
@@ -19,7 +19,7 @@ REQUEST_TIMEOUT_S = 3.0
 STOP_TIMEOUT_S = 10 * REQUEST_TIMEOUT_S  # a sample needs several requests
 
 
-class OffsetSampler:
+class OffsetSampler(WatchedThread):
     """A thread that collects offset samples. `kafka` must address the brokers directly, not their proxies."""
 
     def __init__(self, kafka: str, prefix: str) -> None:
@@ -27,17 +27,16 @@ class OffsetSampler:
         self._kafka = kafka
         self._prefix = prefix
         self._errors: list[BaseException] = []
-        self._thread = WatchedThread("chaos-offsets", self._run, self._errors.append)
-        self.start = self._thread.start
+        super().__init__("chaos-offsets", self._run, self._errors.append, stop_s=STOP_TIMEOUT_S)
 
-    def stop(self) -> None:
+    def stop(self, timeout_s: float | None = None) -> None:
         """Stop sampling. Raises `Unavailable` if the thread failed, as the samples then cover only part of the run."""
-        self._thread.stop(STOP_TIMEOUT_S)
+        super().stop(timeout_s)
         if self._errors:
             raise Unavailable(f"the committed offsets could not be read: {self._errors[0]!r}") from self._errors[0]
 
     def _run(self) -> None:
-        while not self._thread.stopping.wait(SAMPLE_EVERY_S):
+        while not self.stopping.wait(SAMPLE_EVERY_S):
             began_s = time.time()
             with suppress(Unavailable):  # brokers have faults too
                 keys = uncommitted_keys(self._kafka, self._prefix, REQUEST_TIMEOUT_S)

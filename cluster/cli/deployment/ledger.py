@@ -7,14 +7,15 @@ themselves are in Kafka. These commands work on a ledger's files, which `save` c
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections import Counter
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from quorate.cluster.cli.deployment.ledger_backups import backups_in, new_backup, prune
 from quorate.cluster.cli.deployment.topics import KafkaConfigOption, PrefixOption
 from quorate.cluster.cli.outcome import (
     ApiOption,
@@ -37,6 +38,8 @@ if TYPE_CHECKING:
 SOURCE_HELP = (
     "A node's --data-dir, a file written by `quorate ledger save`, or a directory of such backups (the newest is used)."
 )
+# In a directory of backups, each is named by the UTC time at which it was saved. Other files are ignored.
+BACKUP_NAME = re.compile(r"\d{8}T\d{6}Z\.ledger")
 DataDirOption = Annotated[Path, typer.Option(help="The node's --data-dir.")]
 
 ledger = typer.Typer(no_args_is_help=True, help="Back up, inspect and restore a node's ledger.")
@@ -68,13 +71,13 @@ def save(
         if keep is not None and not is_dated:
             raise SettingsError(f"--keep needs a directory of backups, but {file} is not an existing directory")
         stored = download_ledger(addresses_for(api, directory)) if data_dir is None else _read(data_dir)
-        target = new_backup(file) if is_dated else file
+        target = _new_backup(file) if is_dated else file
         try:
             stored.save(target)
         except OSError as error:
             raise SettingsError(f"{target} cannot be written: {error.strerror}") from None
         if keep is not None:
-            prune(target, keep)
+            _prune(target, keep)
         _print_ledger(stored, target, json_output=json_output)
 
 
@@ -107,9 +110,9 @@ def restore(
     Use the surviving ledger with the highest entry number. Never restart the other nodes with their old data: they
     must join with empty data directories.
     """
-    from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
+    from quorate.cluster.kafka.queries.open_records import uncompleted_tasks
+    from quorate.cluster.node.recovery.identity import forget_identity
     from quorate.cluster.node.recovery.markers import mark_restored
-    from quorate.cluster.node.recovery.topics_owner import LEDGER_IDENTITY_VALUES
 
     with reporting_errors():
         target = data_dir / "ledger"
@@ -121,10 +124,7 @@ def restore(
             _print_pending_tasks(uncompleted_tasks(access, prefix, stored.is_executed))
         if not is_confirmed:
             typer.confirm(f"Restore this ledger with {listen} as the only member?", abort=True)
-        # The ledger stores the cluster's identity under reserved unique values. Without them, the restored node takes
-        # over the Kafka topics as a new cluster would, and so issues only keys above the key ceiling.
-        for value in LEDGER_IDENTITY_VALUES:
-            stored.unbind(value)
+        forget_identity(stored)  # the takeover makes the restored node issue only keys above the key ceiling
         try:
             moved = stored.begin_anew(target, listen, first_key=stored.high_water)
             mark_restored(data_dir)
@@ -139,13 +139,36 @@ def restore(
         echo(f"{listen} was not a voter before: if the node exits with a --take-over-topics token, start it with that")
 
 
+def _new_backup(directory: Path) -> Path:
+    """Return the path for a backup that is saved now."""
+    return directory / f"{datetime.now(UTC):%Y%m%dT%H%M%SZ}.ledger"
+
+
+def _backups_in(directory: Path) -> list[Path]:
+    """Return the backups, newest first. Raises `SettingsError`."""
+    try:
+        return sorted((path for path in directory.iterdir() if BACKUP_NAME.fullmatch(path.name)), reverse=True)
+    except OSError as error:
+        raise SettingsError(f"{directory} cannot be read: {error.strerror}") from None
+
+
+def _prune(saved: Path, keep: int) -> None:
+    """Leave `keep` backups: `saved`, even if its clock was behind, and the newest others. Raises `SettingsError`."""
+    others = [path for path in _backups_in(saved.parent) if path != saved]
+    for path in others[keep - 1 :]:
+        try:
+            path.unlink(missing_ok=True)
+        except OSError as error:
+            raise SettingsError(f"{saved} was saved, but {path} cannot be deleted: {error.strerror}") from None
+
+
 def _newest_backup(source: Path) -> Path:
     """Return the newest file of a directory of backups, and any other source unchanged. Raises `SettingsError`."""
     from quorate.consensus import is_ledger_file
 
     if not os.path.isdir(source) or os.path.isdir(source / "ledger"):
         return source
-    if backups := backups_in(source):
+    if backups := _backups_in(source):
         return backups[0]
     if not any(map(is_ledger_file, os.listdir(source))):
         raise SettingsError(f"{source} contains neither a ledger nor a backup named YYYYMMDDTHHMMSSZ.ledger")

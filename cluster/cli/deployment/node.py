@@ -197,10 +197,7 @@ def _serve(
         is_ready=lambda: not running.why_not_ready(),
         guard=guard,
         submits_at=settings.submits_at,
-        await_majority=running.await_majority,
-        when_finished=running.when_finished,
-        worker_service=running.worker_service,
-        broadcasts=running.broadcasts,
+        node=running,
     )
     web = _web_server(settings, timings, running, guard) if settings.probes else None
     try:

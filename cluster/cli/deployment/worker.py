@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import signal
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Protocol
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -29,24 +27,11 @@ from quorate.executor import ExecutorError, HandlerLoadError
 from quorate.executor.internal_api import LogForm
 
 if TYPE_CHECKING:
+    from quorate.cluster.worker.worker import Worker
     from quorate.executor.rpc import Access
 
 POLL_S = 0.2  # polling interval for the start and for a refusal by the node; signals are noticed immediately
-
-_log = logging.getLogger(__name__)
-
-
-class _Program(Protocol):
-    """A `Worker` or a `RemoteWorker`."""
-
-    def start(self) -> None: ...
-
-    def stop(self, grace_s: float, *, interrupt_when: Callable[[], bool]) -> None: ...
-
-    def wait(self, timeout_s: float) -> bool:
-        """Return whether the worker has ended, or raise the error that has ended it."""
-
-    def why_not_ready(self) -> str: ...
+REMOVED_SWITCHES = {"spread": "a worker now always tries its addresses in random order"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,7 +40,6 @@ class WorkerSettings:
 
     api: str = option("", "Comma-separated API addresses of the nodes. The worker connects to one that responds.")
     node: str = option("", "Instead of --api: comma-separated --workers-listen addresses of the nodes.")
-    spread: bool = option(False, "Try the addresses in --node in random order, as those in --api always are.")
     handlers: tuple[str, ...] = option((), help_of(NodeSettings, "handlers"))
     preload: bool = option(False, help_of(NodeSettings, "preload"))
     celery_app: str = option("", help_of(NodeSettings, "celery_app"))
@@ -85,7 +69,7 @@ class WorkerSettings:
     insecure: bool = option(False, "Allow sending the token unencrypted, to a node that runs with --insecure.")
 
 
-@with_options_of(WorkerSettings)
+@with_options_of(WorkerSettings, REMOVED_SWITCHES)
 def worker(
     settings: WorkerSettings,
     worker_memory_mb: Annotated[
@@ -118,31 +102,21 @@ def worker(
 
 
 def _serve(settings: WorkerSettings, shutdown: Shutdown, **options: Any) -> None:
-    """Run a worker with a session, or a remote worker if its nodes are too old. `options` are the executor's."""
+    """Run the worker and its probes. `options` are the executor's."""
     # Other commands start faster without these imports.
     from quorate.cluster.server.probes import serving_probes
-    from quorate.cluster.worker.worker import SessionsUnsupported, Worker
+    from quorate.cluster.worker.node_list import NodeList
+    from quorate.cluster.worker.worker import Worker
     from quorate.executor import Executor
-    from quorate.executor.internal_api import NodeList
 
     access = _workers_access(settings) if settings.node else _api_access(settings)
-    nodes = NodeList(settings.node or settings.api, access, insecure=settings.insecure, spread=False)
-    if settings.spread or not settings.node:
-        nodes.shuffle()
-    options["slots"] = settings.slots
-    new_executor = partial(Executor, **options, memory_mb=settings.memory_mb, gather_gap_s=GATHER_GAP_S)
+    nodes = NodeList(settings.node or settings.api, access, insecure=settings.insecure)
+    nodes.shuffle()
+    options |= {"slots": settings.slots, "memory_mb": settings.memory_mb, "gather_gap_s": GATHER_GAP_S}
     name = settings.name or f"{os.uname().nodename}-{os.getpid()}"
-    current: _Program = Worker(name, nodes, access, new_executor, awaits_upgrade=not settings.node)
-    with serving_probes(settings.probes, lambda: current.why_not_ready()):
-        try:
-            _run(current, settings, shutdown)
-        except SessionsUnsupported as error:
-            from quorate.executor.rpc import RemoteWorker
-
-            _log.warning("%s; working without a session until this worker restarts", error)
-            connection: dict[str, Any] = {"access": access, "insecure": settings.insecure, "spread": settings.spread}
-            current = RemoteWorker(settings.node, (), name=name, **connection, **options)
-            _run(current, settings, shutdown, is_announced=True)
+    program = Worker(name, nodes, access, partial(Executor, **options))
+    with serving_probes(settings.probes, program.why_not_ready):
+        _run(program, settings, shutdown)
 
 
 def _workers_access(settings: WorkerSettings) -> Access:
@@ -172,7 +146,7 @@ def _api_access(settings: WorkerSettings) -> Access:
     return access or Access()
 
 
-def _run(program: _Program, settings: WorkerSettings, shutdown: Shutdown, *, is_announced: bool = False) -> None:
+def _run(program: Worker, settings: WorkerSettings, shutdown: Shutdown) -> None:
     """Run the worker until a signal arrives. It starts in another thread, so that a signal also ends slow imports."""
     stop = shutdown.stop
     with ThreadPoolExecutor(1, thread_name_prefix="start") as thread:
@@ -182,8 +156,7 @@ def _run(program: _Program, settings: WorkerSettings, shutdown: Shutdown, *, is_
                 if stop.is_set:
                     return
             start.result()
-            if not is_announced:
-                echo(f"worker for {settings.node or settings.api} is ready")
+            echo(f"worker for {settings.node or settings.api} is ready")
             while not stop.wait(POLL_S) and not program.wait(0.0):
                 pass
         finally:

@@ -133,8 +133,8 @@ def _start_broker(folder: Path, cleanup: contextlib.ExitStack, console: Console)
 
 def _audit(client: Client, kafka: str, keys: Sequence[int], effects: Effects) -> tuple[AuditResult, list[TaskStatus]]:
     """Compare Kafka, the ledger and the effects. Also return the dead tasks."""
+    from quorate.cluster.kafka.queries.open_records import uncommitted_keys
     from quorate.cluster.kafka.queries.record_keys import read_record_keys
-    from quorate.cluster.kafka.queries.uncommitted_keys import uncommitted_keys
 
     submitted = read_record_keys(kafka, [tasks_topic(PREFIX)], timeout_s=READ_WITHIN_S)
     # Read before the statuses, so that a task which finishes in between is in at least one of the two.

@@ -1,8 +1,7 @@
 """Reloads handlers on every node of a cluster, and waits until the new code is live.
 
 Each node reports its handler sources in a `HandlersView`. For each source, `version` is the version in use, and
-`newest` the one that was requested last. They differ while the new code loads, and after it was rejected. Nodes before
-0.3.0 leave `newest` empty.
+`newest` the one that was requested last. They differ while the new code loads, and after it was rejected.
 """
 
 from __future__ import annotations
@@ -62,9 +61,8 @@ def require_live(views: Sequence[HandlersView], source: str) -> None:
     is_rejected = False
     for view in views:
         for loaded in _affected_sources(view, source):
-            has_outcome = loaded.newest and not loaded.is_loading
             is_live = loaded.version == loaded.newest and loaded.state in LIVE
-            if has_outcome and (not is_live or loaded.start_errors):
+            if not loaded.is_loading and (not is_live or loaded.start_errors):
                 is_rejected |= not is_live
                 why = "; ".join(loaded.start_errors) if is_live else loaded.why
                 nodes_by_error.setdefault(f"{loaded.name}: {' '.join(why.split())}", []).append(view.node)
@@ -75,12 +73,8 @@ def require_live(views: Sequence[HandlersView], source: str) -> None:
 
 
 def summary(views: Sequence[HandlersView], source: str) -> str:
-    """Describe where the new code is live, after `require_live`. Nodes before 0.3.0 do not report the outcome."""
-    live = [
-        view.node
-        for view in views
-        if all(loaded.newest and not loaded.is_loading for loaded in _affected_sources(view, source))
-    ]
+    """Describe where the new code is live, after `require_live`."""
+    live = [view.node for view in views if not any(loaded.is_loading for loaded in _affected_sources(view, source))]
     parts = [f"the new code is live on {', '.join(live)}"] if live else []
     if others := [view.node for view in views if view.node not in live]:
         parts.append(f"reloading on {', '.join(others)}: see `quorate handlers list` for the result")

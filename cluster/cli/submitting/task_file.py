@@ -96,7 +96,7 @@ def submitted_keys(path: Path, client: Client) -> list[int]:
 
 
 def _cluster_id(client: Client) -> str:
-    """Return the cluster's identity, or "" if its nodes are too old to report it."""
+    """Return the cluster's identity, or "" if its nodes run 0.7.0, which does not report it."""
 
     def reported() -> str:
         return max((node.cluster_id for node in client.nodes()), default="")

@@ -195,10 +195,7 @@ def purge(
 
 
 def _queued_clause(client: Client, subject: str) -> str:
-    try:
-        queues = client.queues().queues
-    except Refused:  # the node is too old to count its queues
-        return ""
+    queues = client.queues().queues
     return "".join(f" (about {one.waiting:,} were queued)" for one in queues if subject == f"handler:{one.handler}")
 
 

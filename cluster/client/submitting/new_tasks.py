@@ -156,8 +156,8 @@ def submitted_call(handler: HandlerOrName | None, args: tuple[Any, ...], keyword
             raise Refused(reason)
         return call_task(handler, args, keywords, unsure=option_lookalikes, option_keywords=tuple(options), **options)
     _, name, parameters, *_ = _declared(handler)
-    # Catch a mistake such as `submit(mail, delay_s=5)`, where `mail` has no parameter `delay_s`. For compatibility with
-    # version 0.1, the options that were added later (`NOT_SUBMIT_KEYWORDS`) are always passed on as arguments.
+    # Catch a mistake such as `submit(mail, delay_s=5)`, where `mail` has no parameter `delay_s`. The names in
+    # `NOT_SUBMIT_KEYWORDS` are always passed on as arguments.
     for one in keywords:
         if one in OPTIONS - NOT_SUBMIT_KEYWORDS and not takes_by_name(parameters, one):
             raise Refused(

@@ -23,13 +23,12 @@ from confluent_kafka.admin import AclOperation, AdminClient  # type: ignore[attr
 
 from quorate.backoff import Backoff
 from quorate.cluster.clocks import polling
-from quorate.cluster.compat.legacy_topics import legacy_topics
+from quorate.cluster.kafka.access import client_disposal
 from quorate.cluster.kafka.access.clients import new_admin
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
-from quorate.cluster.kafka.access.property_errors import advice_on_quotes, explain_invalid
 from quorate.cluster.kafka.access.token_function import token_source
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
-from quorate.cluster.values.configuration.kafka_access import TOKEN_FUNCTION, KafkaAccess
+from quorate.cluster.values.configuration.kafka_access import REMOVE_QUOTES, TOKEN_FUNCTION, KafkaAccess, is_quoted
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import tasks_topic
 from quorate.log_throttle import LogThrottle
@@ -48,6 +47,7 @@ DEFAULT_TOPIC = tasks_topic("quorate")  # a metadata request without a topic wou
 EVENT = re.compile(
     r"(?:(?:\w+://)?(?P<broker>\S+?)/\w+: )?(?P<reason>.*?)(?: \(after \d+ms in state \w+\))?", re.DOTALL
 )
+NOT_ONE_PROPERTY = "Failed to create"  # starts the library's errors about a combination of properties
 
 _log = logging.getLogger(__name__)
 
@@ -172,20 +172,13 @@ def require_rights(
     The node must be allowed to read and write `topics`, and to read `groups`. Nothing is checked on a PLAINTEXT
     connection, which has no authenticated user.
 
-    Older versions stored tasks in other topics, the *legacy* topics, each with a consumer group of the same name. If
-    `topics` includes a task topic, those of its legacy topics that still exist are checked too, with their groups.
-
     For a node that `is_running`, no group is checked and nothing is logged. Its commits show a missing ACL, and an
     admin client can crash while a group's coordinator moves (`lag.py`).
     """
     access = KafkaAccess.of(kafka)
     if access.protocol == "PLAINTEXT":
         return
-    prefixes = [topic.removesuffix(".tasks") for topic in topics if topic.endswith(".tasks")]
-    legacy = [topic for prefix in prefixes for topic in legacy_topics(prefix)]
-    admin, metadata = connect(access, ROUND.max_s, [topics[0], *legacy])
-    legacy = [topic for topic in legacy if topic in metadata.topics]
-    topics, groups = [*topics, *legacy], [*groups, *legacy]
+    admin, _ = connect(access, ROUND.max_s, topics[:1])
     options = {"include_authorized_operations": True, "request_timeout": RIGHTS_WITHIN_S}
     on_topics = _rights(lambda: admin.describe_topics(TopicCollection(list(topics)), **options))
     on_groups = {} if is_running else _rights(lambda: admin.describe_consumer_groups(list(groups), **options))
@@ -225,3 +218,44 @@ def _rights(ask: Callable[[], Mapping[str, Future[Any]]]) -> dict[str, set[Any]]
         if not should_retry:
             break
     return found
+
+
+def explain_invalid(access: KafkaAccess, error: KafkaException) -> str:
+    """Return the message for the `error` that creating a client with these properties raised.
+
+    The library reports only the first invalid property, sometimes under another of its names. To list all of them as the
+    operator wrote them, each is tried in a client of its own, which has no broker address and so connects to nothing.
+    """
+    unknown, faults = [], []
+    for name, value in access.properties:
+        why = "" if name == TOKEN_FUNCTION else access.without_secrets(_rejection(name, value))
+        if why.startswith("No such configuration property"):
+            unknown.append(name if value or "." in name else "a line without a value")  # which may be a password
+        elif why:
+            faults.append(f"{name} ({REMOVE_QUOTES if is_quoted(value) else why})")
+    if unknown:
+        faults.append(
+            f"unknown to librdkafka: {', '.join(unknown)} (correct the spelling, or remove settings that only the "
+            "Java client has)"
+        )
+    why = "; ".join(faults) or access.without_secrets(error.args[0].str()) + advice_on_quotes(access)
+    return (
+        f"invalid Kafka client properties: {why}; check --kafka-config, the [kafka] table of the configuration file "
+        "and QUORATE_KAFKA_<PROPERTY>"
+    )
+
+
+def advice_on_quotes(access: KafkaAccess) -> str:
+    """Return an addition to an error message that names the properties with quoted values, or "" if there are none."""
+    quoted = [name for name, value in access.properties if is_quoted(value)]
+    return f"; for {', '.join(quoted)}, {REMOVE_QUOTES}" if quoted else ""
+
+
+def _rejection(name: str, value: str) -> str:
+    """Return the library's objection to a single property, or ""."""
+    try:
+        client_disposal.AdminClient({"log_level": 0, name: value})
+    except KafkaException as error:
+        why: str = error.args[0].str()
+        return "" if why.startswith(NOT_ONE_PROPERTY) else why.strip()
+    return ""

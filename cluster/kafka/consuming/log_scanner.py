@@ -1,9 +1,8 @@
 """Reads this node's partitions of the task topic, and saves in Kafka how far their tasks have been finished.
 
 Quorate assigns partitions itself, without a consumer group's rebalance. A *grant* for partition 3, for example, tells
-this node to read partition 3 of the task topic, and of each legacy topic in which older versions stored tasks. The node
-*opens* each such partition, which means finding where to start, and then sends its records to the dispatcher's `inbox`.
-In the code, `log` is an open partition (an `OwnedLog`).
+this node to read partition 3 of the task topic. The node *opens* the partition, which means finding where to start, and
+then sends its records to the dispatcher's `inbox`. In the code, `log` is an open partition (an `OwnedLog`).
 
 The dispatcher reports back with `save`. It passes an offset to commit, and sometimes a checkpoint, so that the
 partition's next owner need not scan it all. Both are saved only after the ledger has been flushed to disk. Otherwise a
@@ -28,7 +27,6 @@ from functools import partial
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
@@ -56,7 +54,7 @@ CHECKPOINT_KEY = b"checkpoint"  # not eight bytes long, so it is never taken for
 SAVE_POLL_S = 0.01  # the keeper's pause while a ledger flush or a commit is outstanding
 RETRY_S = 0.25  # the pause after a failed request
 PROBE_EVERY_S = 2.0  # the interval of metadata requests for the task topic
-LIST_EVERY_S = 30.0  # the interval of metadata requests for the legacy topics too
+LIST_EVERY_S = 30.0  # the interval of metadata requests for the delay topic too
 TROUBLE_AFTER_S = 6.0  # a shorter outage is not reported
 KEEPER_IDLE_S = 5.0  # the keeper closes its consumer after this long without work
 MONITOR_WAIT_S = 0.1  # how long to wait for the monitor while another thread uses it
@@ -67,7 +65,7 @@ _log = logging.getLogger(__name__)
 
 
 class LogScanner:
-    """Reads the granted partitions of the task topic and the legacy topics. Any thread may call its methods.
+    """Reads the granted partitions of the task topic. Any thread may call its methods.
 
     Args:
         kafka: The Kafka cluster.
@@ -82,8 +80,9 @@ class LogScanner:
         watch: Reports when the task topic is replaced, and receives the problems with Kafka.
 
     Attributes:
-        partition_count: How many grants the cluster needs, or 0 while unknown. This is the largest partition count
-            among the task topic, the legacy topics and the topic in which tasks with the shortest delays wait.
+        task_partitions: The partition count of the task topic, or 0 while it is unknown.
+        partition_count: How many grants the cluster needs, or 0 while unknown. This is the larger partition count of
+            the task topic and the topic in which tasks with the shortest delays wait.
     """
 
     def __init__(
@@ -106,11 +105,9 @@ class LogScanner:
         self._flushes = flushes
         self._producer = producer
         self._topic = self._group = tasks_topic(prefix)
-        self._topics = [self._topic, *legacy_topics(prefix)]
         self._shortest_delay_topic = delay_topic(prefix, None)
-        self.partition_count = 0
-        self._partition_counts: dict[str, int] = {}  # by topic
-        self._next_probe_at = self._next_list_at = 0.0  # when to ask for the task topic, and for the others
+        self.task_partitions = self.partition_count = 0
+        self._next_probe_at = self._next_list_at = 0.0  # when to ask for the task topic, and for both
         self._outage: tuple[float, str] | None = None  # since when, and why
         self._reopen_at: dict[PartitionId, float] = {}  # when to retry each partition that could not be opened
         self._checkpoints_written = 0
@@ -220,7 +217,7 @@ class LogScanner:
 
     def _work_until_idle(self, consumer: Consumer) -> None:
         """Work until the keeper stops, needs a new consumer, or has had nothing to do for a while."""
-        opener, last_busy_at = Opener(self._kafka, self._group, consumer), time.monotonic()
+        opener, last_busy_at = Opener(consumer), time.monotonic()
         while not self._keeper.stopping.is_set():
             self._wake.clear()
             if self._follower.take_replaced():
@@ -244,9 +241,8 @@ class LogScanner:
 
     def _start_over(self) -> None:
         """Close the partitions of the replaced task topic, and have every thread use a new consumer."""
-        for (topic, _), log in self._owned.logs.items():
-            if topic == self._topic:
-                self._owned.close(log, is_truncated=True)
+        for log in self._owned.logs.values():
+            self._owned.close(log, is_truncated=True)
         self._completed.forget()
         self._renew_consumers()
 
@@ -262,14 +258,14 @@ class LogScanner:
         while self._monitor is not None and not self._keeper.stopping.is_set():
             if self._wake.wait(self._next_probe_at - time.monotonic()):
                 return
-            counts = self._partition_counts
+            count = self.task_partitions
             try:
                 with self._monitor.use(MONITOR_WAIT_S) as consumer:
                     self._watch_topics(consumer, MONITOR_TIMEOUT_S)
             except KafkaException:  # another thread has the monitor
                 if time.monotonic() >= self._next_probe_at + PROBE_EVERY_S:
                     return  # a whole probe was missed, so go back to the keeper's own consumer
-            if self._outage is not None or self._partition_counts != counts or self._is_save_due():
+            if self._outage is not None or self.task_partitions != count or self._is_save_due():
                 return
             self._delete_finished()
 
@@ -285,9 +281,7 @@ class LogScanner:
         try:
             topic = consumer.list_topics(self._topic, timeout=timeout_s).topics[self._topic]
             # `_scan.missing` is set when a read or another request suggests that a topic has been deleted.
-            is_changed = (
-                len(topic.partitions) != self._partition_counts.get(self._topic, 0) or self._scan.missing.is_set()
-            )
+            is_changed = len(topic.partitions) != self.task_partitions or self._scan.missing.is_set()
             if is_changed or now >= self._next_list_at:
                 self._list_topics(consumer, timeout_s)
                 self._next_list_at = now + LIST_EVERY_S
@@ -306,34 +300,25 @@ class LogScanner:
     def _list_topics(self, consumer: Consumer, timeout_s: float) -> None:
         """Update the partition counts, and close the partitions that no longer exist."""
         self._scan.missing.clear()
-        listed = topic_metadata(consumer, [self._shortest_delay_topic, *self._topics], timeout_s, self._kafka).topics
+        listed = topic_metadata(consumer, [self._shortest_delay_topic, self._topic], timeout_s).topics
         found = {name: len(each.partitions) for name, each in listed.items()}
-        self._partition_counts = {
-            name: found[name] or self._partition_counts.get(name, 0) for name in self._topics if name in found
-        }
-        self.partition_count = max([found.get(self._shortest_delay_topic, 0), *self._partition_counts.values()])
-        for (topic, number), log in self._owned.logs.items():
-            if number >= self._partition_counts.get(topic, 0):
+        # A topic with an error is listed without partitions, and keeps its last count.
+        self.task_partitions = (found[self._topic] or self.task_partitions) if self._topic in found else 0
+        self.partition_count = max(found.get(self._shortest_delay_topic, 0), self.task_partitions)
+        for (_, number), log in self._owned.logs.items():
+            if number >= self.task_partitions:
                 self._owned.close(log)
-
-    @property
-    def task_partitions(self) -> int:
-        """The partition count of the task topic, or 0 while it is unknown."""
-        return self._partition_counts.get(self._topic, 0)
 
     def _open_partitions(self, opener: Opener) -> bool:
         """Open one batch of the granted partitions. Return whether any was unopened before this call.
 
-        A batch is all untried partitions of one topic or, if there are none, one partition that failed to open earlier.
+        A batch is all untried partitions or, if there are none, one partition that failed to open earlier.
         """
         grants, logs, now = self._owned.grants, self._owned.logs, time.monotonic()
-        numbers = [number for number, grant in grants.items() if not grant.is_leaving]
-        wanted = [(topic, each) for topic, count in self._partition_counts.items() for each in numbers if each < count]
-        unopened = [partition for partition in wanted if partition not in logs]
+        numbers = [number for number, grant in grants.items() if not grant.is_leaving and number < self.task_partitions]
+        unopened = [(self._topic, number) for number in numbers if (self._topic, number) not in logs]
         self._reopen_at = {partition: at for partition, at in self._reopen_at.items() if partition in unopened}
-        untried = [partition for partition in unopened if partition not in self._reopen_at]
-        first_topic = untried[0][0] if untried else None
-        batch = [(topic, number) for topic, number in untried if topic == first_topic]
+        batch = [partition for partition in unopened if partition not in self._reopen_at]
         # Retry partitions one at a time, so that one without a leader does not fail the others.
         if not batch and self._reopen_at:
             oldest = min(self._reopen_at, key=self._reopen_at.__getitem__)
@@ -344,7 +329,7 @@ class LogScanner:
         return bool(unopened)
 
     def _open(self, opener: Opener, batch: Sequence[PartitionId], grants: Mapping[int, Grant]) -> None:
-        topic, may_be_truncated = batch[0][0], not self._owned.truncated.isdisjoint(batch)
+        topic, may_be_truncated = self._topic, not self._owned.truncated.isdisjoint(batch)
         if may_be_truncated:
             self._watch.look_soon()  # a replaced topic looks like a truncated one
         numbers, stamp = [number for _, number in batch], self._follower.stamp(topic)

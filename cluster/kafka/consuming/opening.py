@@ -18,16 +18,13 @@ import logging
 import time
 from bisect import bisect_right
 from collections.abc import Sequence
-from contextlib import closing
 from typing import NamedTuple
 
 from confluent_kafka import OFFSET_BEGINNING, OFFSET_END, Consumer, KafkaError, KafkaException, Message, TopicPartition
 
-from quorate.cluster.kafka.consuming.consumers import assigned_consumer
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.rereading import RangeReader
 from quorate.cluster.kafka.queries.group_offsets import raise_partition_errors
-from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.checkpoint import Checkpoint, Pointer, find_checkpoint, parse_pointer
 from quorate.cluster.values.formats.commit_stamp import is_for_another_topic
@@ -80,13 +77,11 @@ def epoch_of(item: Message | TopicPartition) -> int:
 class Opener:
     """Reads the `Opening` of partitions.
 
-    `consumer` must belong to `group`, and be configured for reading short ranges of offsets (`RANGE_PROPERTIES` in
-    `rereading.py`). Call `open` only from the thread that uses that consumer.
+    `consumer` must belong to the group that has the commits, and be configured for reading short ranges of offsets
+    (`RANGE_PROPERTIES` in `rereading.py`). Call `open` only from the thread that uses that consumer.
     """
 
-    def __init__(self, kafka: KafkaAccess, group: str, consumer: Consumer) -> None:
-        self._kafka = kafka
-        self._group = group
+    def __init__(self, consumer: Consumer) -> None:
         self._consumer = consumer
         self._ranges = RangeReader(consumer)
 
@@ -99,13 +94,9 @@ class Opener:
         offset. Any other truncation is noticed later, when the partition is read (`scanning.py`).
         `stamp` is the topic's current stamp.
         """
-        commits = _committed(self._consumer, topic, numbers)
+        partitions = [TopicPartition(topic, number) for number in numbers]
+        commits = _by_number(self._consumer.committed(partitions, timeout=REQUEST_TIMEOUT_S))
         lows, ends = self._offsets(topic, numbers, OFFSET_BEGINNING), self._offsets(topic, numbers, OFFSET_END)
-        uncommitted = [number for number in numbers if commits[number].offset < 0 and lows[number] < ends[number]]
-        # Older versions read each topic with a group of the same name. Where this group has no commit, use theirs.
-        if uncommitted and topic != self._group:
-            with closing(assigned_consumer(self._kafka, topic)) as old_group:
-                commits |= _committed(old_group, topic, uncommitted)
         openings: dict[int, Opening] = {}
         for each in numbers:
             try:
@@ -175,12 +166,6 @@ def _from_the_beginning(commit: TopicPartition, low: int, end: int, stamp: int |
     """Return the `Opening` of a partition whose commit cannot be trusted."""
     _log.warning("commit_ignored topic=%s partition=%d committed=%d", commit.topic, commit.partition, commit.offset)
     return Opening(low, low, end, UNKNOWN, stamp=stamp)
-
-
-def _committed(consumer: Consumer, topic: str, numbers: Sequence[int]) -> dict[int, TopicPartition]:
-    return _by_number(
-        consumer.committed([TopicPartition(topic, number) for number in numbers], timeout=REQUEST_TIMEOUT_S)
-    )
 
 
 def _by_number(parts: Sequence[TopicPartition]) -> dict[int, TopicPartition]:

@@ -217,7 +217,7 @@ class Rereader:
         if records:
             self._problems.resolve(Action.READ, request.topic)
         self.read_bytes += size
-        return Fetched(request, group_records(request.topic, *columns_of(records)), stop)
+        return Fetched(request, group_records(*columns_of(records)), stop)
 
     def _current_reader(self) -> RangeReader:
         is_patient = time.monotonic() < self._patient_until

@@ -1,7 +1,7 @@
 """Finds the offsets that Kafka has deleted before they were committed, from the bounds and commits of partitions.
 
-An *audit* reads the bounds and then the commits. A running node moves the commit past deleted records, so the task
-topic is also compared with the commits that earlier audits saw. The last audit is not enough: if records were deleted
+An *audit* reads the bounds and then the commits. A running node moves the commit past deleted records, so the
+bounds are also compared with the commits that earlier audits saw. The last audit is not enough: if records were deleted
 between its two readings, its commits may already lie past them.
 """
 
@@ -18,8 +18,7 @@ COMPARABLE_S = 300.0  # an earlier audit is used for this long, which is half th
 class DeletedOffsets:
     """Remembers the commits of earlier audits. Each audit calls `follow`, `needing_commits` and `find`, in that order."""
 
-    def __init__(self, tasks_topic: str) -> None:
-        self._tasks = tasks_topic
+    def __init__(self) -> None:
         self._identities: Mapping[str, object] = {}
         # The time of each audit, and each partition's committed offset then, or its first offset if it had no commit.
         self._audits: deque[tuple[float, dict[PartitionId, int]]] = deque(maxlen=2)
@@ -46,11 +45,9 @@ class DeletedOffsets:
         for one in self.needing_commits(bounds, now):
             begin = bounds[one].first
             # Without a commit, which Kafka may have expired, only a change since earlier audits shows a deletion.
-            first = commits.get(one, before.get(one, begin))
+            committed = commits.get(one, before.get(one, begin))
             finished_below[one] = commits.get(one, begin)
-            if one[0] == self._tasks:  # before version 0.6, nodes delete the finished records of a tier immediately
-                first = min(first, before.get(one, first))
-            if first < begin:
+            if (first := min(committed, before.get(one, committed))) < begin:
                 found[one] = Span(first, begin)
         self._audits.append((now, finished_below))
         return found

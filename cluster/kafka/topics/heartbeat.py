@@ -43,7 +43,7 @@ ENTRIES_MAX = 100  # Kafka accepts 4,096 bytes of metadata by default
 _log = logging.getLogger(__name__)
 
 
-class Heartbeat:
+class Heartbeat(WatchedThread):
     """The heartbeat of one node. `node` identifies it across restarts. Failures are reported to `problems`.
 
     Attributes:
@@ -58,9 +58,7 @@ class Heartbeat:
         self._id = f"{zlib.crc32(node.encode()):08x}"
         self.client = SharedConsumer(partial(_client, kafka, self._group))
         self._first_seen: dict[str, float] = {}  # when each of the other nodes' entries was first read
-        self._thread = WatchedThread("heartbeat", self._run, failed, stop_s=REQUEST_TIMEOUT_S)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
+        super().__init__("heartbeat", self._run, failed, stop_s=REQUEST_TIMEOUT_S)
         self._topic = self._group
         self.offset = 0  # the caller sets this to the end of the owner topic, so that monitoring shows no lag
         self._cluster = ""
@@ -80,7 +78,7 @@ class Heartbeat:
     def _run(self) -> None:
         with closing(self.client):
             failures = 0
-            while not self._thread.stopping.is_set():
+            while not self.stopping.is_set():
                 try:
                     with self.client.use(REQUEST_TIMEOUT_S) as client:
                         self._commit(client, [f"{self._id}:{secrets.token_hex(4)}"])
@@ -92,7 +90,7 @@ class Heartbeat:
                     # Warn once, when this node has been silent for long enough to count as dead.
                     if failures == SILENCE_S // BEAT_EVERY_S:
                         _log.warning("heartbeat_not_stored group=%s why=%s", self._group, error.args[0].str())
-                self._thread.stopping.wait(BEAT_EVERY_S)
+                self.stopping.wait(BEAT_EVERY_S)
             with suppress(KafkaException), self.client.use(REQUEST_TIMEOUT_S) as client:
                 self._commit(client, [])
 

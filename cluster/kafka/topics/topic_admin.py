@@ -10,14 +10,15 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import shlex
 import time
 from collections.abc import Collection, Mapping, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from typing import Any
 
 from confluent_kafka import KafkaError, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
-from confluent_kafka.cimpl import NewTopic
+from confluent_kafka.cimpl import NewPartitions, NewTopic
 
 from quorate.backoff import Backoff
 from quorate.cluster.clocks import polling
@@ -28,7 +29,14 @@ from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.topics.expected_brokers import REPLICAS_MAX, wanted_replicas
 from quorate.cluster.kafka.topics.topic_rules import SIZE_LIMIT, TIMESTAMP_TYPE, is_optional, wanted_settings
-from quorate.cluster.kafka.topics.topic_settings import BY_ACL, BY_POLICY, apply_settings, log_unapplied, require_safety
+from quorate.cluster.kafka.topics.topic_settings import (
+    BY_ACL,
+    BY_POLICY,
+    apply_settings,
+    log_unapplied,
+    require_safety,
+    tool,
+)
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import partitions_of
@@ -230,6 +238,33 @@ def size_limit_settings(size_bytes: int, kept_s: float) -> dict[str, str]:
     return retention | {"segment.bytes": str(segment_bytes)}
 
 
+def add_partitions(kafka: KafkaAccess | str, topics: Sequence[str], *, nodes: int, timeout_s: float = 8.0) -> None:
+    """Add the partitions that `nodes` voters need, or log how to. Raises `Unavailable` and `SettingsError`.
+
+    Kafka cannot remove partitions. Their number changes which partition a key goes to, but no guarantee depends on that.
+    """
+    admin, metadata = connect(kafka, timeout_s, topics)
+    requests = [
+        NewPartitions(topic, wanted)
+        for topic in topics
+        if topic in metadata.topics
+        and 0 < len(metadata.topics[topic].partitions) < (wanted := partitions_of(topic, nodes))
+    ]
+    for topic, future in (admin.create_partitions(requests, request_timeout=timeout_s) if requests else {}).items():
+        try:
+            future.result(timeout_s)
+        except (KafkaException, TimeoutError) as error:
+            if isinstance(error, KafkaException) and error.args[0].code() == KafkaError.INVALID_PARTITIONS:
+                continue  # another node was faster
+            command = how_to_add(kafka, topic, partitions_of(topic, nodes))
+            _log.warning("too_few_partitions topic=%s nodes=%d why=%s do=%s", topic, nodes, error, command)
+
+
+def how_to_add(kafka: KafkaAccess | str, topic: str, partitions: int) -> str:
+    """Return the command with which a Kafka administrator adds the partitions."""
+    return f"{tool(kafka, 'kafka-topics.sh')} --alter --topic {shlex.quote(topic)} --partitions {partitions}"
+
+
 class RecordDeleter:
     """Deletes records in the background. A failed deletion is covered by the next one, which has a higher offset.
 
@@ -259,6 +294,12 @@ class RecordDeleter:
                 self._requests += [
                     (part.topic, answer) for part, answer in self.start(offsets, DELETE_TIMEOUT_S).items()
                 ]
+
+    def delete_now(self, offsets: Mapping[tuple[str, int], int], timeout_s: float) -> None:
+        """Like `delete_below`, but wait up to `timeout_s` for the result."""
+        self.delete_below(offsets)
+        wait([answer for _, answer in self._requests], timeout_s)
+        self._check_answers()
 
     def close_if_idle(self) -> None:
         """Drop the Kafka client once its requests are over. The next deletion creates another."""

@@ -10,11 +10,9 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.access.access_check import connect
 from quorate.cluster.kafka.topics.expected_brokers import wanted_replicas
-from quorate.cluster.kafka.topics.topic_admin import new_topic, replication_factor_of
-from quorate.cluster.kafka.topics.topic_partitions import how_to_add
+from quorate.cluster.kafka.topics.topic_admin import how_to_add, new_topic, replication_factor_of
 from quorate.cluster.kafka.topics.topic_rules import (
     OPTIONAL,
     is_optional,
@@ -75,17 +73,12 @@ class TopicState:
 
 
 def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: float = 8.0) -> list[TopicState]:
-    """Return the state of each topic of a cluster with `nodes` voters. Legacy topics are listed only if they exist.
+    """Return the state of each topic of a cluster with `nodes` voters.
 
     Raises `SettingsError` when Kafka refuses access, and `Unavailable` when it does not answer.
-
-    Voters are the nodes that vote in Raft. Legacy topics are the task topics of versions 0.1 and 0.2.
     """
-    admin, metadata = connect(kafka, timeout_s, [*all_topics(prefix), owner_topic(prefix), *legacy_topics(prefix)])
-    legacy = [
-        topic for topic in legacy_topics(prefix) if topic in metadata.topics and metadata.topics[topic].partitions
-    ]
-    topics = [*all_topics(prefix), owner_topic(prefix), *legacy]
+    topics = [*all_topics(prefix), owner_topic(prefix)]
+    admin, metadata = connect(kafka, timeout_s, topics)
     found = {topic: one for topic in topics if (one := metadata.topics.get(topic)) is not None and one.partitions}
     copies = {topic: replication_factor_of(one) for topic, one in found.items()}
     wanted = wanted_replicas(kafka, admin, metadata)
@@ -101,7 +94,7 @@ def survey(kafka: KafkaAccess | str, prefix: str, *, nodes: int, timeout_s: floa
             topic=topic,
             is_missing=is_missing,
             partitions=partitions,
-            to_have=partitions if topic in legacy else new.num_partitions,
+            to_have=new.num_partitions,
             copies=copies.get(topic, new.replication_factor),
             copies_wanted=wanted,
             reassignment=with_more_replicas(replicas, sorted(metadata.brokers), wanted),

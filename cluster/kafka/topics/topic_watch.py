@@ -55,7 +55,7 @@ class TopicIdentity(NamedTuple):
     replacements: int = 0
 
 
-class TopicWatch:
+class TopicWatch(WatchedThread):
     """The `topic-watch` thread. Thread-safe. A watch without `topics` needs no start, and reports no replacement.
 
     Attributes:
@@ -91,10 +91,11 @@ class TopicWatch:
         self._missing: frozenset[str] = frozenset()
         self._requests = itertools.count(1)
         self._newest_request: dict[str, int] = {}  # by topic, so that a late answer cannot undo a newer one
-        self._thread = WatchedThread("topic-watch", self._run, failed, self._wake.set, STOP_S)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
-        self.look_soon = self._wake.set
+        super().__init__("topic-watch", self._run, failed, self._wake.set, STOP_S)
+
+    def look_soon(self) -> None:
+        """Look at the topics without waiting for the next interval."""
+        self._wake.set()
 
     def require(self, topics: Collection[str]) -> None:
         """Look for these topics until they exist, and report them while they are missing."""
@@ -116,7 +117,7 @@ class TopicWatch:
 
     def _run(self) -> None:
         was_answered = True
-        while not self._thread.stopping.is_set():
+        while not self.stopping.is_set():
             self._wake.clear()
             is_answered = self._look()
             self._report(is_answered, was_answered)
@@ -129,7 +130,7 @@ class TopicWatch:
             is_idle = self._kafka.protocol == "PLAINTEXT" and time.monotonic() >= self._verified_at + IDLE_S
             if not is_answered or (is_well and is_idle):
                 self._admin = None
-            if not self._thread.stopping.wait(RETRY_S) and is_well:
+            if not self.stopping.wait(RETRY_S) and is_well:
                 self._wake.wait(LOOK_EVERY_S - RETRY_S)
         self._admin = None
 

@@ -4,7 +4,7 @@ The client library sends one request per partition, and a broker handles the req
 submit whose tasks hash to three partitions would therefore take three round trips. Keys are reserved in blocks, so
 consecutive keys share a partition. In the task topic the groups are large, so that a batch also wakes only one owner;
 idle nodes borrow from it. They are as large in the results topic, whose index stores consecutive keys compactly. The
-other topics keep the groups that earlier versions expect.
+other topics have small groups, which every stored format uses.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Sequence
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from confluent_kafka import KafkaError, KafkaException, Producer
 
@@ -371,6 +371,20 @@ class TaskProducer:
         if isinstance(error, KafkaError):
             forgotten_s = SLOW_FORGOTTEN_S if error.code() == KafkaError._MSG_TIMED_OUT else FORGOTTEN_S
             self._problems.report_error(Action.WRITE, topic, error, forgotten_s)
+
+
+class Producers(NamedTuple):
+    """The producers of a node.
+
+    Attributes:
+        prompt: For small submits, which it sends without lingering.
+        bulk: For large submits, which it batches.
+        durable: For records that all replicas must acknowledge, whatever `--acks` says.
+    """
+
+    prompt: TaskProducer
+    bulk: TaskProducer
+    durable: TaskProducer
 
 
 def _reason(error: object) -> str:

@@ -72,6 +72,6 @@ class Report:
         return self.audit.nothing_lost and self.audit.submitted >= self.tasks and not any(faults)
 
     def as_json(self) -> dict[str, Any]:
-        """Return the object that `--json` prints. `files` is the released name for the number of tasks."""
+        """Return the object that `--json` prints."""
         values = asdict(self)
-        return {**values.pop("audit"), "files": self.tasks, **values}
+        return {**values.pop("audit"), **values}

@@ -103,10 +103,10 @@ class ClusterApi:
         """
         deadline = time.monotonic() + timeout_s
         # A restored cluster must take over its Kafka topics first, because a new voter would prevent the takeover.
-        self._components.topic_ownership.await_takeover(timeout_s)
+        self._components.gate.await_takeover(timeout_s)
         left_s = max(0.0, deadline - time.monotonic())
         voters = self._components.changes.change_members(self._components.ledger.add_member, node, left_s)
-        self._components.topic_ownership.await_recorded(node, (deadline - time.monotonic()) / 2)
+        self._components.owner_record.await_voter(node, (deadline - time.monotonic()) / 2)
         return voters
 
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
@@ -140,24 +140,6 @@ class ClusterApi:
             Unavailable: No quorum responded in time.
         """
         self._components.changes.session_ended(node, session, timeout_s)
-
-    def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
-        """Finish an upgrade from version 0.1 or 0.2, which the leader also does by itself. Safe to repeat.
-
-        Kept only for compatibility.
-
-        Args:
-            who: Name of the operator; unused.
-            timeout_s: Deadline in seconds.
-
-        Returns:
-            An empty list, because no node can hold up the upgrade.
-
-        Raises:
-            Unavailable: No quorum responded in time.
-        """
-        self._components.topic_switch.switch(timeout_s)
-        return []
 
     def await_majority(self, timeout_s: float) -> None:
         """Wait until this node can reach a quorum.

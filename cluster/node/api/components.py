@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from quorate.cluster.compat.topic_switch import TopicSwitch
 from quorate.cluster.node.cancels.cancels import Cancels
 from quorate.cluster.node.dead_letters.dead import DeadTasks
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
@@ -20,9 +19,10 @@ from quorate.cluster.node.monitoring.views import NodeViews
 from quorate.cluster.node.queues.backlog_tracker import BacklogTracker
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
-from quorate.cluster.node.recovery.topics_owner import TopicOwnership
+from quorate.cluster.node.recovery.owner_upkeep import OwnerUpkeep
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
+from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.jobs import Jobs
@@ -37,7 +37,8 @@ class ApiComponents:
 
     ledger: KeyService
     ledger_directory: LedgerDirectory
-    topic_ownership: TopicOwnership
+    gate: KeyGate
+    owner_record: OwnerUpkeep
     submits: Submits
     aliases: AliasKeeper
     tasks: NodeTasks
@@ -54,7 +55,6 @@ class ApiComponents:
     handlers: NodeHandlers
     missing: MissingHandlers
     schedules: Schedules
-    topic_switch: TopicSwitch
     backlog: BacklogTracker
     peers: PeerQueries
     waiting: WaitingTasks

@@ -111,7 +111,7 @@ class ControlApi(QueueApi):
             The limits after the change.
 
         Raises:
-            Refused: The subject or duration is invalid, or a node runs a version before 0.5.
+            Refused: The subject or duration is invalid.
             Unavailable: No quorum responded in time.
         """
         self._components.changes.pause_limit(subject, for_s, who=who, timeout_s=timeout_s)

@@ -181,7 +181,7 @@ class OutcomeApi:
             Refused: The key or the UTC offset is out of range.
             Unavailable: Kafka did not respond in time.
         """
-        timeout_s = self._components.topic_ownership.await_keys([key], timeout_s)
+        timeout_s = self._components.gate.await_keys([key], self._components.ledger.high_water(), timeout_s)
         return self._components.explanations.explain(
             key, utc_offset_s=utc_offset_s, with_dependents=with_dependents, timeout_s=timeout_s
         )

@@ -49,7 +49,7 @@ class TaskApi:
         Raises:
             Unavailable: `count` is out of range, or no quorum responded in time.
         """
-        return self._components.submits.reserve(count, timeout_s=timeout_s)
+        return self._components.submits.keys.reserve(count, timeout_s=timeout_s)
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         """Look up the state of tasks.
@@ -65,7 +65,7 @@ class TaskApi:
         Raises:
             Unavailable: The node is starting, and cannot yet tell whether a key was issued.
         """
-        timeout_s = self._components.topic_ownership.await_keys(keys, timeout_s)
+        timeout_s = self._components.gate.await_keys(keys, self._components.ledger.high_water(), timeout_s)
         return self._components.tasks.status(keys, with_result=with_result, timeout_s=timeout_s)
 
     def describe(self, statuses: Sequence[TaskStatus], *, timeout_s: float) -> list[TaskStatus]:
@@ -169,7 +169,7 @@ class TaskApi:
         Raises:
             Unavailable: No quorum responded in time.
         """
-        timeout_s = self._components.topic_ownership.await_keys(keys, timeout_s)
+        timeout_s = self._components.gate.await_keys(keys, self._components.ledger.high_water(), timeout_s)
         return self._components.cancels.cancel(keys, is_forced=is_forced, timeout_s=timeout_s)
 
     def dependents(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:

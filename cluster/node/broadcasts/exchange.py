@@ -68,7 +68,7 @@ class Exchange:
         self._incoming = {peer: each for peer, each in self._incoming.items() if not each.is_expired(now)}
 
     def advance(self, peers: Collection[str], now: float) -> list[Send]:
-        """Update `channels`, and return the messages to send. `peers` are connected and support broadcasts."""
+        """Update `channels`, and return the messages to send. `peers` are the connected nodes."""
         for peer in self._outgoing.keys() - peers:
             self._dropped_for_peers += len(self._outgoing.pop(peer).queue)
         for peer in self._incoming.keys() - peers:

@@ -11,7 +11,6 @@ import time
 
 from quorate.cluster.node.broadcasts.exchange import Exchange
 from quorate.cluster.node.broadcasts.peer_links import MAGIC, decode_from_peer, encode_for_peer
-from quorate.cluster.node.members import features
 from quorate.cluster.values.broadcasts import (
     POLL_S_MAX,
     Answer,
@@ -135,10 +134,7 @@ class BroadcastRelay:
     def _advance(self) -> None:
         """Send what is due, and wake the calls whose wait may be over."""
         exchange, revision = self._exchange, self._exchange.revision
-        peers = [
-            peer for peer, protocol in self._ledger.peer_protocols().items() if protocol >= features.BROADCASTS.protocol
-        ]
-        for peer, message in exchange.advance(peers, time.monotonic()):
+        for peer, message in exchange.advance(list(self._ledger.peer_protocols()), time.monotonic()):
             self._ledger.send(peer, encode_for_peer(message))
         woken = exchange.take_woken()
         for name in woken & self._polls.keys() if exchange.revision == revision else self._polls:

@@ -49,11 +49,12 @@ from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.aliases import AliasRow
 from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
 from quorate.cluster.node.submitting.submits import Submits
-from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import Exhausted, RecordError, Refused, Unavailable
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.records import parse_place
+from quorate.cluster.values.log.topics import dead_topic
+from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import Submitted
 from quorate.cluster.values.views import DeadFilter, DeadPage, SettledPage, SettledView
 from quorate.consensus import ConsensusError, KeyService
@@ -96,8 +97,7 @@ class DeadTasks:
 
     def __init__(
         self,
-        kafka: KafkaAccess | str,
-        topic: str,
+        settings: NodeSettings,
         ledger: KeyService,
         results: DeadIndex,
         submits: Submits,
@@ -105,8 +105,8 @@ class DeadTasks:
         others: OtherNodes,
         aliases: AliasKeeper,
     ) -> None:
-        self._kafka = kafka
-        self._topic = topic
+        self._kafka = settings.kafka_access
+        self._topic = dead_topic(settings.prefix)
         self._ledger = ledger
         self._results = results
         self._submits = submits
@@ -288,7 +288,7 @@ class DeadTasks:
                 views.append(one.settled_view(error=topic_and_record))
             else:
                 retries.append((one, *topic_and_record))
-        new_keys = self._submits.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
+        new_keys = self._submits.keys.issue_keys(len(retries), max(0.1, deadline - time.monotonic()))
         return views + self._store_retries(retries, new_keys, bulk.hold_back_after, who, deadline)
 
     def _store_retries(
@@ -329,10 +329,12 @@ class DeadTasks:
         envelope = one.envelope
         if envelope is None:
             return f"the record at {one.view.place} is not a valid task, so it can only be discarded: {one.view.error}"
-        envelope = replace(envelope, handler=self._submits.resolve_rename(envelope.handler))
+        envelope = replace(envelope, handler=self._submits.routes.known.resolve_rename(envelope.handler))
         envelope = awaiting_retries(envelope, self._ledger, dead_letters, retried_with_it)
         try:
-            prepared = self._submits.prepare_retry(retry_of_dead(envelope, one.view.key, wall_clock_ms()), one.priority)
+            prepared = self._submits.routes.prepare_retry(
+                retry_of_dead(envelope, one.view.key, wall_clock_ms()), one.priority
+            )
         except RecordError as error:
             return str(error)
         return (prepared.error or prepared.code) if isinstance(prepared, Submitted) else prepared

@@ -45,7 +45,7 @@ from quorate.cluster.values.views import AttemptView, DeadFilter, DeadView, Sett
 from quorate.executor import PayloadError, decode_arguments
 from quorate.executor.internal_api import with_keyword
 
-# With these keyword arguments, `quorate.celery` stores how to read the others. A correction keeps them.
+# In formats 2 to 7, the imitation of Celery stored in these keywords how to read the others. A correction keeps them.
 KEPT_KEYWORDS = frozenset({"celery:input", "celery:starmap", "celery:tagged"})
 FINAL_FAILURES = ("dead", "abandoned")  # outcomes in the ledger
 # The text shown for a settled record until the scan reaches its settlement, which has the details.

@@ -42,12 +42,15 @@ from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.cluster.values.log.records import PartitionId, Span
 from quorate.cluster.values.log.topics import DUE, delay_group, delay_topics
 from quorate.cluster.values.timing import WhenDue
+from quorate.cluster.watched_thread import Failed, OnDemandThread
 from quorate.consensus import KeyService
 
 IDLE_TIMEOUT_S = 60.0
 INDEX_S = 1.0
 CACHE_KEYS_MAX = 50_000  # large enough that concurrent lookups do not evict one another's results
 TRACEBACKS_CHARACTERS_MAX = 32 << 20  # the total length of the cached tracebacks
+DELAYED_MIN = 150_000
+PAUSE_S = 0.05  # lets waiting lookups run
 
 _log = logging.getLogger(__name__)
 
@@ -262,3 +265,20 @@ def _recency(delayed: Delayed) -> tuple[int, int]:
         return decode_envelope(delayed.value).after, delayed.due_ms
     except RecordError:
         return 0, delayed.due_ms
+
+
+class DelayIndexer(OnDemandThread):
+    """Indexes the delay tiers in the background when they hold too many tasks to scan during a status query."""
+
+    def __init__(self, lookup: DelayLookup, failed: Failed) -> None:
+        self._lookup = lookup
+        super().__init__("delay-index", self._run, failed)
+
+    def start_if_needed(self, delayed: int) -> None:
+        """Call this about once a second, with the number of delayed tasks."""
+        if delayed >= DELAYED_MIN:
+            self.start()
+
+    def _run(self) -> None:
+        while not self.stopping.wait(PAUSE_S) and not self._lookup.index_new_records():
+            pass

@@ -98,7 +98,7 @@ class DueTaskSink(Protocol):
         """Start no more tasks of this offered batch, and claim those that are still running."""
 
 
-class Delayer:
+class Delayer(WatchedThread):
     """The `delay` thread. `PartitionKeeper` gives it grants through `assign`, and polls `has_released`.
 
     Args:
@@ -170,9 +170,7 @@ class Delayer:
         self._to_delete: dict[PartitionId, int] = {}  # committed offsets, below which Kafka may delete the records
         self._completed = CompletedRecords()
         self._next_tick = self._next_commit = self._next_delete = self._next_slow_check = self._fast_poll_until = 0.0
-        self._thread = WatchedThread("delay", self._run, context.failed)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
+        super().__init__("delay", self._run, context.failed)
 
     @property
     def counters(self) -> dict[str, int]:
@@ -210,7 +208,7 @@ class Delayer:
 
     def _run(self) -> None:
         try:
-            while not self._thread.stopping.is_set():
+            while not self.stopping.is_set():
                 if self._consumer.follower.take_replaced() or self._is_rotated.is_set():
                     self._start_over()
                 if self._consumer.refresh_counts() or self._new_grants != self._grants:

@@ -29,7 +29,7 @@ SPARED_KEYS_MAX = 1_000_000  # beyond this, the keys are forgotten, and those th
 _log = logging.getLogger(__name__)
 
 
-class PurgedDelays:
+class PurgedDelays(OnDemandThread):
     """Does the next part of the work when `start_if_needed` is called. It uses a thread, because it reads from Kafka."""
 
     def __init__(self, context: NodeContext, delays: DelayLookup, delayed: DelayedTasks, history: TaskHistory) -> None:
@@ -43,15 +43,13 @@ class PurgedDelays:
         self._cursor = OrderCursor(context.orders)
         self._scanned_for: object = None  # the purges at the last pass over the tiers
         self._rules, self._spared = context.limits.rules(), BitMap64()  # the keys that these rules do not purge
-        self._thread = OnDemandThread("purged-delays", self._cancel_next, context.failed)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
+        super().__init__("purged-delays", self._cancel_next, context.failed)
 
     def start_if_needed(self) -> None:
         """Call this about once a second."""
         purges = self._limits.state().purged
         if purges and (purges != self._scanned_for or len(self._orders)) and self._ledger.statistics().is_leader:
-            self._thread.start()
+            self.start()
 
     def _cancel_next(self) -> None:
         state = self._limits.state()
@@ -67,7 +65,7 @@ class PurgedDelays:
 
     def _scan_tiers(self) -> None:
         with closing(self._delayed.batches()) as batches:
-            while not self._thread.stopping.is_set() and (tasks := next(batches, None)) is not None:
+            while not self.stopping.is_set() and (tasks := next(batches, None)) is not None:
                 self._cancel([key for key, task in tasks.items() if self._is_purged(task)])
 
     def _cancel(self, keys: list[int]) -> None:

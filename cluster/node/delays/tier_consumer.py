@@ -5,7 +5,7 @@ The `Delayer` thread reads the delay tiers through this consumer, and passes the
 Quorate assigns the partitions itself, so the consumer commits offsets to a consumer group without joining it. This has
 two consequences:
 
-- Kafka refuses such a commit while the group has members. Nodes of versions 0.1 and 0.2 joined it, and stay
+- Kafka refuses such a commit while the group has members. The nodes that wrote formats 1 and 2 joined it, and stay
   members for some time after they were killed. Each commit is therefore repeated until Kafka confirms it.
 - Kafka expires the offsets of a group without members. All offsets are therefore *renewed* (committed again)
   periodically.

@@ -66,7 +66,7 @@ def recorded_link(dead_key: int, settlement: Settlement) -> Link | None:
 def linked_key(key: int, ledger: Outcomes) -> int:
     """Return the key of the task that directly takes the place of `key`, or 0."""
     binding = ledger.binding(link_value(key))
-    # Version 0.5 did not wait for the confirmation, but a task that has finished was certainly stored.
+    # A link of format 5 may be unconfirmed, but a task that has finished was certainly stored.
     return binding.key if binding is not None and (binding.confirmed or ledger.outcome(binding.key)) else 0
 
 

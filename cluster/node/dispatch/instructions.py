@@ -43,18 +43,16 @@ class Discard(NamedTuple):
 
 
 class Copy(NamedTuple):
-    """Write `values` to the task topic with `acks=all`, and then call `TaskQueues.copied`.
+    """Write `values` to the partition of `origin` with `acks=all`, and then call `TaskQueues.copied`.
 
     The new records replace those at `offsets`. This moves long-waiting tasks to the end of the log, so that Kafka can
-    delete old records, or rewrites the tasks of a renamed handler. If `partition` is None, each record goes to the
-    partition of its key.
+    delete old records, or rewrites the tasks of a renamed handler.
     """
 
     origin: RecordOrigin
     offsets: Sequence[int]
     keys: Sequence[bytes]
     values: Sequence[bytes]
-    partition: int | None
 
 
 class Revoke(NamedTuple):
@@ -275,9 +273,6 @@ class NodeState(Protocol):
 
     def waiting_parents(self) -> Mapping[int, QueueId]:
         """Return the queues of the running tasks that wait for other tasks, by key."""
-
-    def may_use_permits(self) -> bool:
-        """Return False while the cluster has nodes that are too old for the permits table."""
 
     def keys_from(self, assignment_id: AssignmentId) -> Collection[int]:
         """Return the keys in flight that came from this partition or borrowed batch."""

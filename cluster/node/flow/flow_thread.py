@@ -69,12 +69,10 @@ from quorate.cluster.node.flow.node_state import WAITING_STATES, FlowContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.instructions import Complete
-from quorate.cluster.node.members import features
 from quorate.cluster.values.log.log_events import Progress, Reread
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary, QueueId
 from quorate.cluster.values.log.reasons import Reason
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
-from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeySet
 from quorate.executor import ExecutorError, Outcome, Status
@@ -313,8 +311,7 @@ class FlowThread:
                 tasks.acknowledged(keys, now)
             case CostCorrections(costs=costs):
                 for key, cost in costs:
-                    may_refund = not self._context.others.older_than(features.PERMIT_REFUNDS)
-                    self._permits.correct(key, cost, may_refund=may_refund, now_ms=wall_ms)
+                    self._permits.correct(key, cost, now_ms=wall_ms)
             case Running(tasks=running):
                 self._permits.running(running, wall_ms)
             case PermitsAnswer(number=number, granted=granted):
@@ -403,10 +400,10 @@ class FlowThread:
                     self._delayer.give_back(origin, offsets, instruction.was_dispatched)
             case Discard(records=records, outcome=outcome, reason=reason):  # tasks that end without running
                 tasks.deliver(tasks.classifier.discard(records, outcome, reason), now)
-            case Copy(keys=keys, values=values, partition=partition):
+            case Copy(origin=origin, keys=keys, values=values):
                 # Rewrite queued records at the end of the topic, for example so that Kafka can delete old ones.
-                topic = tasks_topic(self._context.settings.prefix)
-                self._copies.store(instruction, topic, list(zip(keys, values, strict=True)), partition=partition)
+                copies = list(zip(keys, values, strict=True))
+                self._copies.store(instruction, origin.topic, copies, partition=origin.partition)
             case Revoke(assignment_id=assignment_id):  # a partition or a batch of lent tasks is leaving this node
                 tasks.revoke(assignment_id, now)
             case Vanished(origin=origin, tasks=count):

@@ -59,6 +59,7 @@ class FlowContext(Protocol):
         cancels: The pending cancellations.
         orders: The order of tasks that share an order key.
         permits: The usage of the named limits.
+        result_floor: Returns the key below which a missing result may count as gone (`node/results/floors.py`).
         failed: Called with the exception if a thread dies.
     """
 
@@ -79,6 +80,9 @@ class FlowContext(Protocol):
     def directory(self) -> Callable[[], HandlerDirectory]: ...
 
     @property
+    def result_floor(self) -> Callable[[], int]: ...
+
+    @property
     def failed(self) -> Failed: ...
 
     @property
@@ -96,6 +100,9 @@ class NodeContext(FlowContext, Protocol):
 
     @property
     def executor(self) -> Executor: ...
+
+    @property
+    def why_not_ready(self) -> Callable[[], str]: ...
 
 
 class LiveNodeState:
@@ -177,10 +184,6 @@ class LiveNodeState:
         """Return the queues of the running tasks that wait for other tasks, by key."""
         records = filter(None, map(self.in_flight.record, self._context.executor.waiting_tasks))
         return {record.task.key: record.origin.queue for record in records}
-
-    def may_use_permits(self) -> bool:
-        """Return False while the first command for the permits table would shut out an older node."""
-        return not self._context.permits.is_unused or self._context.others.support_named_limits
 
     def peers(self) -> Collection[str]:
         return self._context.links.linked()

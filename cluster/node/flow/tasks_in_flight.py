@@ -96,6 +96,7 @@ class TasksInFlight:
             ReliableStore(producer, wake),
             history_buffer,
             wake=wake,
+            result_floor=context.result_floor,
             lane_of=self.state.lane,
         )
         self.adopt_interrupted = self._cancels.adopt_interrupted

@@ -124,6 +124,6 @@ class ClusterLabels:
             _log.debug("labels_not_told why=%s", error)  # a missing quorum is reported elsewhere
             return False
         except ConsensusError as error:
-            _log.warning("labels_not_told why=%s", error)  # for example, an older member lacks the labels table
+            _log.warning("labels_not_told why=%s", error)
             return False
         return True

@@ -69,6 +69,7 @@ from quorate.cluster.values.formats.dead_record import ORDERED_PARTITION, encode
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.formats.log_record import header_of
+from quorate.cluster.values.formats.lost_result import NONE_RESULT
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_topic
 from quorate.cluster.values.timings import KILL_AFTER_S, LEASE_MARGIN_S
@@ -96,6 +97,7 @@ class LifeDriver:
         store: Writes results, retries and dead-letter records to Kafka.
         history_buffer: Records runs in the run history.
         wake: Wakes the flow thread when the ledger has answered.
+        result_floor: Returns the key below which a missing result may count as gone.
         lane_of: Returns the lane in which a queue's tasks would run now.
     """
 
@@ -109,9 +111,11 @@ class LifeDriver:
         history_buffer: HistoryBuffer,
         *,
         wake: Callable[[], None],
+        result_floor: Callable[[], int],
         lane_of: Callable[[QueueId], str] = attrgetter("lane"),
     ) -> None:
         self._hook_keys = HookKeys(ledger, wake)
+        self._result_floor = result_floor
         self._lane_of = lane_of
         self._prefix = retrying.prefix
         self._ledger = ledger
@@ -152,6 +156,8 @@ class LifeDriver:
     ) -> None:
         """Report successful runs. `run_s` has the run times of those that took at least `LONG_S`."""
         self._record_sample(keys, RunState.DONE, run_s)
+        if keys and not results and min(keys) < self._result_floor():
+            results = [NONE_RESULT] * len(keys)  # without a record, readers could not tell None from an expired result
         self.handle(RunsSucceeded(keys=keys, results=results), now)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:

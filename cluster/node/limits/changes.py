@@ -14,14 +14,12 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from quorate.cluster.clocks import polling, wall_clock_ms
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.drains import drain_refusal, drained_nodes
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb, command, parse_change
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.limits.limits_in_force import LimitsInForce
-from quorate.cluster.node.members import features
-from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.reachability import is_refused
 from quorate.cluster.values.errors import Refused, Unavailable
 from quorate.cluster.values.refusals import UNIQUE_CHARACTERS_MAX, unique_in_use_message
@@ -31,7 +29,6 @@ from quorate.consensus import CommandRefused, ConsensusError, KeyService, NoQuor
 from quorate.consensus import Refused as RefusedByLedger
 
 APPLIED_WITHIN_S = 2.0  # the longest wait for a committed change to take effect on this node
-UPGRADE_WAIT_S = 2.0  # the nodes of a new cluster need a moment to connect and show their versions
 
 _log = logging.getLogger(__name__)
 
@@ -60,16 +57,10 @@ class OperatorChanges:
     """
 
     def __init__(
-        self,
-        ledger: KeyService,
-        limits: LimitsInForce,
-        others: OtherNodes,
-        pauses: LimitPauses,
-        rate_ms: Callable[[], int],
+        self, ledger: KeyService, limits: LimitsInForce, pauses: LimitPauses, rate_ms: Callable[[], int]
     ) -> None:
         self._ledger = ledger
         self._limits = limits
-        self._others = others
         self._pauses = pauses
         self._rate_ms = rate_ms
 
@@ -90,17 +81,13 @@ class OperatorChanges:
             elif verb == Verb.PAUSE:
                 self.pause_limit(subject, None, who=who, timeout_s=timeout_s)
             else:
-                fields = limit_pauses.resume(subject, self._rate_ms())
-                if not self._pauses.is_unused:  # otherwise the command would only shut out older nodes
-                    self._ledger.command(fields, timeout_s=timeout_s)
-                    _log.info("limit_resumed who=%s subject=%s", who or "unknown", subject)
+                self._ledger.command(limit_pauses.resume(subject, self._rate_ms()), timeout_s=timeout_s)
+                _log.info("limit_resumed who=%s subject=%s", who or "unknown", subject)
 
     def pause_limit(self, subject: str, for_s: float | None, *, who: str, timeout_s: float) -> None:
         """Pause a named limit for a given time, or until it is resumed. Return when that applies on this node."""
         with ledger_errors("quorate limit list"):
             fields = limit_pauses.pause(subject, for_s, who or "unknown", self._rate_ms())
-            if self._pauses.is_unused:
-                self._await_upgrade(f"pause {subject}", features.LIMIT_PAUSES, timeout_s)
             self._ledger.command(fields, timeout_s=timeout_s)
         _log.info("limit_paused who=%s subject=%s for_s=%s", who or "unknown", subject, for_s)
 
@@ -122,24 +109,12 @@ class OperatorChanges:
         deadline = time.monotonic() + timeout_s
         if change.verb is Verb.PAUSE and change.subject.kind is Kind.NODE:
             self._check_drain(change.subject.name)
-        if change.is_for_limit_or_tenant and not self._limits.table.state.has_limit_or_tenant:
-            self._await_upgrade(" ".join(change.words()), features.NAMED_LIMITS, timeout_s)
         change_number, changed_at_ms = self._ledger.command(command(change), timeout_s=timeout_s)
         self._limits.await_applied(change_number, min(APPLIED_WITHIN_S, max(0.0, deadline - time.monotonic())))
         # A purge covers the tasks submitted up to and including its millisecond. Wait until that has passed, so that
         # the caller's next submit is not purged too.
         while change.verb is Verb.PURGE and time.time() * 1000 < changed_at_ms + 1 and time.monotonic() < deadline:
             time.sleep(0.0005)
-
-    def _await_upgrade(self, action: str, feature: features.Release, timeout_s: float) -> None:
-        """Raise `Refused` if an older node may still be running after a short wait."""
-        for _ in polling(min(UPGRADE_WAIT_S, timeout_s / 2), 0.02):
-            if not (nodes := ", ".join(self._others.older_than(feature))):
-                return
-        raise Refused(
-            f"`{action}` needs version {feature.version} on every node, but {nodes} is older or unreachable: "
-            "finish the upgrade first"
-        )
 
     def _check_drain(self, node: str) -> None:
         """Raise `Refused` if `node` may not be drained, that is, paused."""

@@ -21,7 +21,7 @@ from quorate.consensus import CommandRefused
 from quorate.executor.internal_api import NAME_RULE, SIZE_MAX, is_limit_name
 
 OPCODE = 71
-LIMIT_OR_TENANT_OPCODE = 80  # for the changes of a named limit or a tenant, which older nodes lack
+LIMIT_OR_TENANT_OPCODE = 80  # for the changes of a named limit or a tenant
 NAME_CHARACTERS_MAX = 200  # the same as in the executor
 WHO_CHARACTERS_MAX = 200
 

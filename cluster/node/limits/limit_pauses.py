@@ -15,7 +15,6 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.cluster.node.limits.limit_commands import NAME_CHARACTERS_MAX, WHO_CHARACTERS_MAX, Kind, Verb
-from quorate.cluster.node.members import features
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.views import ChangeView
 from quorate.consensus import CommandRefused, Context
@@ -77,10 +76,6 @@ class LimitPauses:
 
     def __len__(self) -> int:
         return len(self._pauses)
-
-    @property
-    def protocol_min(self) -> int:
-        return 0 if self.is_unused else features.LIMIT_PAUSES.protocol
 
     def until_ms(self, name: str, tenant: str, now_ms: int) -> int:
         """Return when the limit `limit:NAME` opens for the tenant with this digest, or 0 if it is open."""

@@ -11,7 +11,7 @@ A *purge* drops the tasks that were submitted before it. Its time is the wall cl
 recorded in the Raft log, so all nodes agree on it. If that clock is wrong, too few or too many tasks are dropped.
 
 Commands and snapshots have two formats. The current, *typed* one has separate fields for the subject's kind and name.
-The format of version 0.2 encodes both in one string (`compat/legacy_limits.py`).
+Formats 1 and 2 encode both in one string (`legacy_limits.py`).
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from typing import Any
 
 import msgpack
 
-from quorate.cluster.compat import legacy_limits
+from quorate.cluster.node.limits import legacy_limits
 from quorate.cluster.node.limits.limit_commands import (
     LIMIT_OR_TENANT_OPCODE,
     OPCODE,
@@ -34,7 +34,6 @@ from quorate.cluster.node.limits.limit_commands import (
     check,
     read_command,
 )
-from quorate.cluster.node.members import features
 from quorate.consensus import CommandRefused, Context
 from quorate.executor import Lane, Limits
 
@@ -57,7 +56,7 @@ class LimitsState:
         renames: The renamed handlers, keyed by `(old name, new name)`. Two nodes can rename one handler concurrently,
             so an old name may occur twice.
         is_typed: Whether snapshots use the typed format. The first typed command that changes the state sets this.
-        has_limit_or_tenant: Whether a named limit or a tenant was ever changed, which older nodes cannot read.
+        has_limit_or_tenant: Whether a named limit or a tenant was ever changed. Snapshots record this since format 4.
     """
 
     last_change_number: int = 0
@@ -113,18 +112,13 @@ class LimitsTable:
     """
 
     name = "limits"
-    # Both snapshot formats have this table version, because `_unpacked` can tell them apart. Quorate 0.2 never loads a
-    # typed snapshot: a snapshot also records the version of the whole cluster, and 0.2 refuses a newer one.
+    # Both snapshot formats have this table version, because `_unpacked` can tell them apart.
     version = 1
     opcodes = (legacy_limits.OPCODE, OPCODE, LIMIT_OR_TENANT_OPCODE)
 
     def __init__(self, on_change: Callable[[], None] = lambda: None) -> None:
         self.state = LimitsState()
         self._on_change = on_change
-
-    @property
-    def protocol_min(self) -> int:
-        return features.NAMED_LIMITS.protocol if self.state.has_limit_or_tenant else 0
 
     def apply(self, command: list[Any], context: Context) -> Any:
         """Apply a command of either format, and return its change's `[sequence number, time in milliseconds]`.
@@ -201,7 +195,7 @@ def _packed(state: LimitsState) -> bytes:
     """Serialize the state as `[number, limits, pauses, purges, history]`, followed by `True` if the rows are typed.
 
     A second `True` stands for `has_limit_or_tenant`. The `pauses` list also holds the drains and renames, which
-    version 0.2 stores as pauses.
+    format 2 stores as pauses.
     """
     pauses = [*state.paused.values(), *state.drains.values(), *state.renames.values()]
     pauses.sort(key=lambda change: change.number)

@@ -39,7 +39,7 @@ class WaitingCounts(Protocol):
     waiting: Mapping[tuple[str, str], int]
 
 
-class SharedTotals:
+class SharedTotals(OnDemandThread):
     """The `totals` thread, which runs only while the cluster has at least one total.
 
     Args:
@@ -64,17 +64,15 @@ class SharedTotals:
         self._shares = HeldShares(ledger)
         self._flow = flow
         self._local_limits: Mapping[str, int] = {}  # by subject, as last passed to the executor
-        self._thread = OnDemandThread("totals", self._run, failed)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
+        super().__init__("totals", self._run, failed)
 
     def start_if_needed(self) -> None:
         """Start the thread if the cluster has any totals. Call this when the limits have changed."""
         if totals_of(self._limits.state()):
-            self._thread.start()
+            self.start()
 
     def _run(self) -> None:
-        while not self._thread.stopping.wait(POLL_S):
+        while not self.stopping.wait(POLL_S):
             # Rates are scaled up, so that several nodes can divide even a rate of 1.
             totals = {
                 subject: value * (RATE_UNITS if subject.startswith(RATE) else 1)

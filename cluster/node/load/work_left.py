@@ -25,7 +25,7 @@ class RunTotals(NamedTuple):
 def work_left_s(waiting: int, running: int, reports: Iterable[tuple[float, RunTotals | None]]) -> float:
     """Return the seconds that one worker would need for these tasks.
 
-    `reports` has each node's mean run time of the handler, or 0, and its totals, which version 0.4 does not report.
+    `reports` has each node's mean run time of the handler, or 0, and its totals, if it has reported them.
     """
     finished, finished_s, running_s = 0, 0.0, 0.0
     for mean_s, totals in reports:

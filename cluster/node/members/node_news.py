@@ -15,7 +15,6 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad, add_counts, unfinished
 from quorate.cluster.node.load.work_left import RunTotals
-from quorate.cluster.node.members import features
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount
 from quorate.cluster.values.log.reasons import Waiting, reason_from_row, reason_to_row
 from quorate.cluster.values.log.topics import DEFAULT_LANE
@@ -84,9 +83,7 @@ class NodeNews:
         dead: The number of unsettled dead tasks, or 0 if this node does not read the dead-letter topic.
         has_waiters: Whether a caller has recently asked this node to wait for a task to finish.
         has_resumed: Whether the node has made sure that the ledger issues no key again; see `rollback.py`.
-        older_than: The results of `OtherNodes.older_than`, for each version that the node knows. Non-voting nodes
-            before version 0.6 rely on them.
-        protocols: The link protocol of each other open session, where known. It is None before version 0.6.
+        protocols: The link protocol of each other open session, where known.
         workers: The workers with sessions that are connected to the node.
     """
 
@@ -108,8 +105,7 @@ class NodeNews:
     dead: int = 0
     has_waiters: bool = False
     has_resumed: bool = False
-    older_than: Mapping[str, Sequence[str]] = field(default_factory=dict)
-    protocols: Mapping[int, int] | None = None
+    protocols: Mapping[int, int] = field(default_factory=dict)
     workers: Sequence[WorkerNews] = ()
 
     @property
@@ -126,8 +122,7 @@ def encode_news(news: NodeNews) -> bytes:
         "api": news.api,
         "waiters": news.has_waiters,
         "resumed": news.has_resumed,
-        **{release.status_field: news.older_than.get(release.version) for release in features.RELEASES},
-        "protocols": None if news.protocols is None else list(news.protocols.items()),
+        "protocols": list(news.protocols.items()),
         "lanes": {lane: [load.slots, load.mean_s] for lane, load in news.lanes.items()},
         "handlers": list(news.handlers[:HANDLERS_MAX]),
         "absent": list(news.absent[:HANDLERS_MAX]),
@@ -247,7 +242,6 @@ def decode_news(status: bytes) -> NodeNews:
     try:
         data = json.loads(status or b"{}")
         index = _decode_index(*data["index"]) if "index" in data else IndexSummary()
-        protocols = data.get("protocols")
         return NodeNews(
             name=str(data.get("name", "")),
             api=str(data.get("api", "")),
@@ -269,12 +263,7 @@ def decode_news(status: bytes) -> NodeNews:
             dead=int(data.get("dead", 0)),
             has_waiters=bool(data.get("waiters")),
             has_resumed=bool(data.get("resumed")),
-            older_than={
-                release.version: tuple(map(str, data[release.status_field]))
-                for release in features.RELEASES
-                if data.get(release.status_field) is not None
-            },
-            protocols=None if protocols is None else {int(session): int(protocol) for session, protocol in protocols},
+            protocols={int(session): int(protocol) for session, protocol in data.get("protocols", ())},
             in_flight=tuple(int(key) for key in data.get("in_hand", ())),
             progress={
                 int(key): ProgressView(done=float(done), total=None if total is None else float(total), note=str(note))

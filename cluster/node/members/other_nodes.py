@@ -9,7 +9,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Mapping, Sequence
 
-from quorate.cluster.node.members import features
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.cluster.node.members.node_versions import NodeVersions
@@ -25,7 +24,6 @@ class OtherNodes:
     """One thread calls `refresh` about once a second. Any thread may call the other methods.
 
     Attributes:
-        support_named_limits: Whether all nodes supported named limits at the last `refresh`.
         protocols: The link protocols that were known at the last `refresh`, by session; see `node_versions.py`.
     """
 
@@ -36,7 +34,6 @@ class OtherNodes:
         self._recent: Sequence[NodeNews] = ()
         self._own = NodeNews()
         self._directory = self._directory_with_own = EMPTY_DIRECTORY  # replaced as a whole
-        self.support_named_limits = False
         self.protocols: Mapping[int, int] = {}  # replaced as a whole
 
     def news(self) -> list[NodeNews]:
@@ -67,23 +64,15 @@ class OtherNodes:
             if self._catalog.live:
                 self._directory_with_own = HandlerDirectory.of([*self._recent, self._own]).with_workers(workers)
 
-    def older_than(self, feature: features.Release) -> list[str]:
-        """Return the nodes that run, or may run, a version before the one that added the feature.
+    def older_than(self, protocol: int) -> list[str]:
+        """Return the nodes that speak, or may speak, an older link protocol. `features.py` names the protocols.
 
         A silent node counts if it was old when last seen, or if no node has seen it, but only until its session closes.
         """
         versions = self._versions()
-        if not versions.older_than(feature.protocol, [self.protocols]):
+        if not versions.older_than(protocol, [self.protocols]):
             return []  # the usual case, in which no status has to be decoded
-        statuses = self.news()
-        known = [self.protocols, *(news.protocols or {} for news in statuses)]
-        older = versions.older_than(feature.protocol, known)
-        # Voters before version 0.6 report only their result, on which a non-voting node relies for unknown sessions.
-        results = [news.older_than.get(feature.version) for news in statuses if news.protocols is None]
-        if results and None not in results and self._ledger.statistics().node not in self._ledger.members():
-            unknown = {versions.sessions[each] for each in versions.sessions.keys() - versions.protocols(known).keys()}
-            older -= unknown.difference(*filter(None, results))
-        return sorted(older)
+        return sorted(versions.older_than(protocol, [self.protocols, *(news.protocols for news in self.news())]))
 
     def _versions(self) -> NodeVersions:
         ledger, own = self._ledger, self._ledger.statistics().node
@@ -101,6 +90,5 @@ class OtherNodes:
         recent = [(age_s, peer, decode_news(status)) for age_s, peer, status in statuses if age_s < STATUS_EXPIRES_S]
         self._recent, self._own = [news for _, _, news in recent], own or self._own
         self.refresh_workers()
-        self.protocols = self._versions().protocols([self.protocols, *(news.protocols or {} for _, _, news in recent)])
-        self.support_named_limits = not self.older_than(features.NAMED_LIMITS)
+        self.protocols = self._versions().protocols([self.protocols, *(news.protocols for _, _, news in recent)])
         return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]

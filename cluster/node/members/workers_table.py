@@ -15,7 +15,6 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from quorate.cluster.node.members import features
 from quorate.consensus import CommandRefused, Context
 
 OPCODE = 85
@@ -80,10 +79,6 @@ class WorkersTable:
         self.manifests: Mapping[bytes, StoredManifest] = {}
         self.on_change: Callable[[], None] = lambda: None
         self._epochs: dict[int, int] = {}  # by session
-
-    @property
-    def protocol_min(self) -> int:
-        return 0 if self.is_unused else features.WORKER_SESSIONS.protocol
 
     def is_current(self, session: int, epoch: int) -> bool:
         """Return whether a worker has not attached again since this epoch of its session."""

@@ -17,12 +17,12 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_survey import survey
 from quorate.cluster.node.all_tables import new_tables
+from quorate.cluster.node.recovery.identity import cluster_id
 from quorate.cluster.node.recovery.key_ceiling import has_issued_keys
 from quorate.cluster.node.recovery.markers import is_restored, why_outdated
 from quorate.cluster.node.recovery.owner_upkeep import host_if_loopback
 from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.recovery.takeover import is_minority, takeover_refusal
-from quorate.cluster.node.recovery.topics_owner import IDENTITY
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import MachineView
@@ -112,8 +112,7 @@ def ownership_error(settings: NodeSettings) -> str:
         # This ledger has been used for tasks, so topics without an owner may well be its own.
         if has_issued_keys(ledger.reserved_keys()):
             return ""
-    # The identity is stored in the expiry field of a ledger entry.
-    elif (identity := ledger.binding(IDENTITY)) is not None and f"{identity.until_ms:x}" == owner.cluster:
+    elif cluster_id(ledger) == owner.cluster:
         return ""
     if owner is None and not topic.were_used():
         return ""

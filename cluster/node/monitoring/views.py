@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import fields, replace
 from importlib import metadata
 from typing import Any, Protocol, TypeVar
@@ -16,26 +16,28 @@ from typing import Any, Protocol, TypeVar
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.handlers.labels_table import routing_labels
 from quorate.cluster.node.limits.drains import drained_nodes
-from quorate.cluster.node.limits.limit_commands import Kind
-from quorate.cluster.node.limits.limits_view import limits_view
+from quorate.cluster.node.limits.limit_commands import Change, Kind
+from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
 from quorate.cluster.node.monitoring.machine import inspect_machine
 from quorate.cluster.node.monitoring.worker_views import WorkerViews
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.permits.named_view import named_limits
-from quorate.cluster.node.recovery.topics_owner import IDENTITY
-from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.recovery.identity import cluster_id
+from quorate.cluster.node.submitting.key_gate import KeyGate
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.workers.sites import Sites
-from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.topics import DELAYED, LANES, PARKED
 from quorate.cluster.values.views import (
     BacklogView,
+    ChangeView,
     LabelView,
     LanesView,
     LaneView,
     LimitsView,
     MachineView,
     MemberView,
+    NamedLimitView,
     NodeView,
     PeerView,
     ProblemView,
@@ -70,35 +72,32 @@ class NodeViews:
     Args:
         context: The parts that the whole node shares.
         sites: Have the task counts and size of the index, and the figures of the workers.
-        submits: Accepts submits, and knows the cluster's backlog.
-        why_not_ready: Returns why the node is not ready, or "" if it is.
+        routes: Knows the cluster's backlog.
         counted: The parts whose counters are reported.
         drain: Tracks how far this node has been drained.
         problems: Returns the node's lasting problems with Kafka.
-        loss: Returns the record of a lost ledger that the current one replaced, if any.
+        gate: Has the description of a lost ledger that the current one replaced, if any.
     """
 
     def __init__(
         self,
         context: NodeContext,
         sites: Sites,
-        submits: Submits,
-        why_not_ready: Callable[[], str],
+        routes: Routes,
         counted: Sequence[Counted],
         drain: Drain,
         problems: Callable[[], Sequence[ProblemView]],
-        loss: Callable[[], LedgerLoss | None],
+        gate: KeyGate,
     ) -> None:
         self.workers = WorkerViews(context, sites.workers)
         self._context = context
         self._sites = sites
         self._flow = sites.own.flow
-        self._submits = submits
-        self._why_not_ready = why_not_ready
+        self._routes = routes
         self._counted = counted
         self._drain = drain
         self._problems = problems
-        self._loss = loss
+        self._gate = gate
         self._started_at = time.monotonic()
 
     def node(self) -> NodeView:
@@ -108,14 +107,13 @@ class NodeViews:
         peer_statuses = {peer: decode_news(status) for peer, (_, status) in self._context.ledger.peer_status().items()}
         settings = self._context.settings
         certificate_expiry = self._context.ledger.certificate_ends
-        why_not_ready = self._why_not_ready()
+        why_not_ready = self._context.why_not_ready()
         if not why_not_ready and not ledger_stats.ready:
             has_leader = ledger_stats.leader is not None
             why_not_ready = "it has no open ledger session" if has_leader else "it is not connected to a leader"
         sources = self._context.executor.sources()
         disconnected = [name for each in sources if each.is_disconnected for name in each.handlers]
         on_workers = self._sites.handlers_of_workers() if disconnected else ()
-        identity = self._context.ledger.binding(IDENTITY)
         peers = []
         for peer in ledger_stats.peers:
             status = peer_statuses.get(peer.address, NodeNews())  # blank if the peer has not broadcast its status
@@ -158,12 +156,12 @@ class NodeViews:
             start_errors=tuple(f"{each.source.name}: {error}" for each in sources for error in each.start_errors),
             disconnected_handlers=tuple(name for name in disconnected if name not in on_workers),
             workers=tuple(self.workers.hosted()),
-            cluster_id="" if identity is None else f"{identity.until_ms:x}",
+            cluster_id=cluster_id(self._context.ledger),
         )
 
     def _recent_loss_ms(self) -> int:
         """Return when a lost ledger was replaced, or 0 unless that was within `LOSS_REPORTED_S`."""
-        loss = self._loss()
+        loss = self._gate.loss
         return loss.at_ms if loss is not None and time.time() - loss.at_ms / 1000 < LOSS_REPORTED_S else 0
 
     def machine(self, sources: Sequence[SourceView], *, timeout_s: float) -> MachineView:
@@ -202,7 +200,7 @@ class NodeViews:
         """Describe this node's lanes and the cluster's backlog. `with_reasons` adds recent scheduling decisions."""
         executor_stats = self._context.executor.statistics()
         paused = self._context.limits.state().paused_names(Kind.LANE)
-        backlogs = [(lane, self._submits.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
+        backlogs = [(lane, self._routes.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
         return LanesView(
             node=self._context.settings.name,
             lanes=self._lanes(executor_stats),
@@ -219,7 +217,7 @@ class NodeViews:
             ),
             reasons=self._reasons() if with_reasons else (),
             longest=tuple(_view(RunningView, one, lane=one.lane.value) for _, one in self._sites.longest(RUNNING_MAX)),
-            backlog_ms=self._submits.cluster_backlog().complete_ms,
+            backlog_ms=self._routes.cluster_backlog().complete_ms,
         )
 
     def labels(self) -> list[LabelView]:
@@ -250,7 +248,7 @@ class NodeViews:
     def _lanes(self, executor: ExecutorStatistics) -> tuple[LaneView, ...]:
         """Describe each lane. Its waiting tasks are those in the index plus those queued in the executor."""
         paused = self._context.limits.state().paused_names(Kind.HANDLER)
-        undeployed = self._submits.cluster_backlog().missing  # handlers that no node has
+        undeployed = self._routes.cluster_backlog().missing  # handlers that no node has
         runnable_queues = [
             (self._context.labels.lane_for(queue.handler, queue.kind), queue)
             for queue in self._flow.summary.counts
@@ -293,3 +291,23 @@ def _view(view_class: type[View], source: Any, **overrides: Any) -> View:
         if one.name not in overrides
     }
     return view_class(**copied, **overrides)
+
+
+def limits_view(state: LimitsState, named: tuple[NamedLimitView, ...] = ()) -> LimitsView:
+    """Return the view. `numbers` are the numeric limits, and drained nodes are listed among the pauses."""
+    paused = sorted([*state.paused.values(), *state.drains.values()], key=lambda change: change.number)
+    return LimitsView(
+        numbers=_changes(state.limits.values()),
+        paused=_changes(paused),
+        purged=_changes(state.purged.values()),
+        history=_changes(state.history),
+        named=named,
+    )
+
+
+def _changes(changes: Iterable[Change]) -> tuple[ChangeView, ...]:
+    return tuple(
+        ChangeView(number=one.number, at_ms=one.at_ms, who=one.who, verb=verb, subject=subject, value=one.value)
+        for one in changes
+        for verb, subject in [one.words()]
+    )

@@ -29,7 +29,7 @@ class WorkerViews:
     def hosted(self) -> list[WorkerView]:
         """List the workers that are connected to this node."""
         name = self._context.settings.name
-        return [self._view(name, news_of(agent)) for agent in self._workers.agents if agent.is_connected]
+        return [self._view(name, worker) for worker in news_of(self._workers.agents)]
 
     def of_cluster(self) -> list[WorkerView]:
         """List every worker that has an open session, by name."""

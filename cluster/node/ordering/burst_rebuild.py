@@ -31,10 +31,8 @@ def stored_revisions(table: BurstTable) -> set[Revision]:
     return {(burst.order, key, burst.stored) for key, burst in table.items() if burst.stored}
 
 
-def rebuilding_commands(
-    table: BurstTable, queued: Iterable[QueuedRevision], now_ms: int, *, may_reopen: bool
-) -> list[list[Any]]:
-    """Return the commands that make the table agree with Kafka. `may_reopen` is false while older nodes remain."""
+def rebuilding_commands(table: BurstTable, queued: Iterable[QueuedRevision], now_ms: int) -> list[list[Any]]:
+    """Return the commands that make the table agree with Kafka."""
     by_key: dict[int, list[QueuedRevision]] = {}
     for record in sorted(queued):  # a later burst has a higher key
         by_key.setdefault(record.key, []).append(record)
@@ -52,10 +50,8 @@ def rebuilding_commands(
             closed.append(newest.row)
         elif burst is not None and burst.stored == newest.revision:
             continue
-        elif may_reopen:
-            reopened.append((*newest.row, min(each.submitted_ms for each in records)))
         else:
-            closed.append(newest.row)
+            reopened.append((*newest.row, min(each.submitted_ms for each in records)))
     return [
         *map(drop, _parts(sorted(lost))),
         *(close(rows, is_forced=True) for rows in _parts(closed)),

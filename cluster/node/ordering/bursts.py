@@ -26,7 +26,6 @@ from typing import Any, NamedTuple, Protocol
 
 import msgpack
 
-from quorate.cluster.node.members import features
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.packed.packed_map import PackedMap
 from quorate.consensus.ledger.packed.sharded_bitmap import from_ranges
@@ -102,10 +101,7 @@ def close(rows: Iterable[Revision], *, is_forced: bool = False) -> list[Any]:
 
 
 def reopen(rows: Iterable[tuple[int, int, int, int]]) -> list[Any]:
-    """Return the command that restores open bursts. A row is a stored `Revision` and the time of the first join.
-
-    It shuts out the nodes before version 0.5.
-    """
+    """Return the command that restores open bursts. A row is a stored `Revision` and the time of the first join."""
     return [REOPEN_OPCODE, "reopen", list(map(list, rows))]
 
 
@@ -152,11 +148,6 @@ class BurstTable:
 
     def __len__(self) -> int:
         return len(self._bursts)
-
-    @property
-    def protocol_min(self) -> int:
-        feature = features.BURST_REOPENING if self._has_reopened else features.DEBOUNCING
-        return 0 if self.is_unused else feature.protocol
 
     @property
     def submit_keys(self) -> int:

@@ -38,13 +38,11 @@ class NodeCondition:
 
     Attributes:
         session: Its session while the lease is valid, otherwise `NOBODY`.
-        may_own: Whether it may own partitions: it is a Raft voter, it is not stopping, and the cluster has finished
-            its upgrade from version 0.2, if any.
+        may_own: Whether it may own partitions: it is a Raft voter, and it is not stopping.
         is_drained: Whether an operator has told it to accept no more tasks.
         has_trouble: Whether one of its readers cannot consume from Kafka.
         count: The largest partition count of the consumed topics, or 0 if unknown. The table is asked to grow to this
             many numbers.
-        is_new_cluster: Whether no earlier version of Quorate has consumed these topics.
     """
 
     session: int
@@ -52,7 +50,6 @@ class NodeCondition:
     is_drained: bool = False
     has_trouble: bool = False
     count: int = 0
-    is_new_cluster: bool = False
 
 
 class NodeGrants:
@@ -97,7 +94,7 @@ class NodeGrants:
         # There is nothing to report if no grant has ended, and the table has this offer and enough numbers.
         if not releases and offer == table.volunteers.get(node.session) and count <= len(table.ownerships):
             return None
-        return report_command(node.session, offer, releases, count=count, is_new=node.is_new_cluster)
+        return report_command(node.session, offer, releases, count=count)
 
     def _has_ended(self, number: int, epoch: int) -> bool:
         """Return whether this node has already stopped using the grant with this epoch."""

@@ -33,7 +33,6 @@ from concurrent.futures import Future
 from typing import Any, Protocol
 
 from quorate.cluster.node.flow.node_state import NodeContext
-from quorate.cluster.node.members.cluster_version import VersionTable
 from quorate.cluster.node.members.reachability import is_refused, next_silence_s, responsive_peers
 from quorate.cluster.node.partitions.absences import Absences
 from quorate.cluster.node.partitions.balance import NOBODY
@@ -65,32 +64,25 @@ class PartitionKeeper:
     """Volunteers for partitions and passes the grants to the readers. Any thread may use its public members.
 
     Args:
-        context: The parts that the whole node shares. Its ledger is started, and replicates `table` and `version`.
+        context: The parts that the whole node shares. Its ledger is started, and replicates `table`.
         table: The partitions table.
-        version: The cluster version. Nothing is proposed before the switch (`compat/topic_switch.py`).
         scanner: The reader of the task topic.
         others: The readers of the topics for delayed tasks.
-        is_new_cluster: Whether no earlier version has consumed these topics.
     """
 
     def __init__(
         self,
         context: NodeContext,
         table: PartitionsTable,
-        version: VersionTable,
         scanner: CountingReader,
         others: Sequence[CountingReader] = (),
-        *,
-        is_new_cluster: bool,
     ) -> None:
         node, ledger, failed = context.settings.listen, context.ledger, context.failed
         self._node = node
         self._ledger = ledger
         self._table = table
-        self._version = version
         self._scanner = scanner
         self._readers = (scanner, *others)
-        self._is_new_cluster = is_new_cluster
         self._node_grants = NodeGrants()
         self._assigned: Mapping[int, Grant] = {}
         self._is_drained = self._is_stopping = False
@@ -164,7 +156,7 @@ class PartitionKeeper:
         return session if time.monotonic() < until else NOBODY
 
     def _may_own(self) -> bool:
-        return self._version.is_switched and not self._is_stopping and self._node in self._ledger.members()
+        return not self._is_stopping and self._node in self._ledger.members()
 
     def _has_quorum(self, peers: set[str]) -> bool:
         members = self._ledger.members()
@@ -190,7 +182,6 @@ class PartitionKeeper:
             has_trouble=any(reader.trouble for reader in self._readers),
             # How many numbers are needed, or 0 until the task topic's partition count is known.
             count=self._scanner.partition_count and min(NUMBERS_MAX, max(r.partition_count for r in self._readers)),
-            is_new_cluster=self._is_new_cluster,
         )
         released = {
             number
@@ -212,7 +203,7 @@ class PartitionKeeper:
             self._proposal.add_done_callback(lambda _: self._wake.set())
         if any(each.is_leaving for each in self._assigned.values()):
             return HANDING_OVER_S
-        is_waiting = node.has_trouble or not node.count or not self._version.is_switched or command is not None
+        is_waiting = node.has_trouble or not node.count or command is not None
         if is_waiting or not sees_leader or node.session == NOBODY:
             return POLL_S
         return min(SETTLED_S, next_silence_s(self._ledger), self._ledger.lease()[1] - now)

@@ -81,19 +81,16 @@ class PartitionsState:
         return {*self.volunteers, *(each.session for each in self.ownerships)} - {NOBODY}
 
 
-def report_command(
-    session: int, offer: Offer | None, releases: Sequence[Release] = (), *, count: int = 0, is_new: bool = False
-) -> list[Any]:
+def report_command(session: int, offer: Offer | None, releases: Sequence[Release] = (), *, count: int = 0) -> list[Any]:
     """Return the command with which a session volunteers or withdraws, and releases numbers. It is safe to repeat.
 
     Args:
         session: The reporting session.
         offer: Its terms, or None to withdraw.
         releases: The grants that it has ended.
-        count: The table grows to this many numbers.
-        is_new: Whether no earlier version of Quorate has consumed the added partitions. They then start as clean.
+        count: The table grows to this many numbers. The command's last field marks the added ones as clean.
     """
-    return [OPCODE, "report", session, offer and list(offer), list(map(list, releases)), count, is_new]
+    return [OPCODE, "report", session, offer and list(offer), list(map(list, releases)), count, True]
 
 
 def evict_command(sessions: Collection[int]) -> list[Any]:

@@ -6,7 +6,6 @@ The groups are built in this order, and each uses those before it:
     kafka_parts.py       the producers, and the watch over the topics
     running_parts.py     the parts that read and run tasks
     api_parts.py         the parts that answer API requests
-    background_parts.py  the parts that do periodic work
 
-`parts.py` starts and stops those that need Kafka.
+`parts.py` adds the parts that do periodic work, and starts and stops all that need Kafka.
 """

@@ -41,7 +41,6 @@ from quorate.cluster.node.task_status.stored_tasks import StoredTasks
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.cluster.node.workers.sites import Sites
-from quorate.cluster.values.log.topics import dead_topic
 from quorate.executor import Guarantee
 
 
@@ -55,12 +54,13 @@ class ApiParts:
         sites = Sites(settings.name, flow, executor, local.workers)
         # Remembers remote workers' handlers across a restart, so that submits are accepted before a worker connects.
         self.absent = AbsentHandlers(settings.data_dir, executor.handlers)
-        aliases = AliasKeeper(settings.listen, ledger, local.aliases, local.others.older_than, local.failed)
+        aliases = AliasKeeper(settings.listen, ledger, local.aliases, local.failed)
         submits = _submits(local, kafka, self.absent, aliases)
+        routes, gate = submits.routes, kafka.ownership.gate
         history = TaskHistory(
             access,
             prefix,
-            kafka.prompt,
+            kafka.producers.prompt,
             running.history_buffer,
             node=settings.name,
             is_kept=settings.history_mb > 0,
@@ -68,22 +68,14 @@ class ApiParts:
         )
         self.delay_lookup = DelayLookup(access, prefix, running.is_replaced, kafka.watch)  # finds delayed tasks by ID
         delayed = DelayedTasks(access, prefix, ledger, running.is_replaced)  # lists them by due time
-        dead = DeadTasks(
-            access, dead_topic(prefix), ledger, running.results, submits, kafka.durable, local.others, aliases
-        )
+        dead = DeadTasks(settings, ledger, running.results, submits, kafka.producers.durable, local.others, aliases)
         stored_tasks = StoredTasks(access, prefix)  # finds the Kafka records of unfinished tasks
-        doubts = Doubts(
-            ledger, stored_tasks, sites.envelope, kafka.durable, prefix
-        )  # lists and resolves tasks in doubt
+        doubts = Doubts(ledger, stored_tasks, sites.envelope, kafka.producers.durable, prefix)
         changes = OperatorChanges(
-            ledger,
-            limits,
-            local.others,
-            local.permits.pauses,
-            lambda: local.permits.clock.read(time.monotonic(), wall_clock_ms()),
+            ledger, limits, local.permits.pauses, lambda: local.permits.clock.read(time.monotonic(), wall_clock_ms())
         )
         missing = MissingHandlers(  # reports the tasks that wait for a handler that no node has
-            local.others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=submits.cluster_backlog
+            local.others, changes, local_handlers=executor.handlers, rules=limits.rules, backlog=routes.cluster_backlog
         )
         run_statistics = NodeRuns(
             settings.name, sites.runs, submitted=submits.stored_counts, retried=sites.retried, dead=sites.died
@@ -94,7 +86,7 @@ class ApiParts:
             local.schedules_changed,
             ledger,
             submits,
-            kafka.durable,
+            kafka.producers.durable,
             failed=local.failed,
             older_than=local.others.older_than,
         )
@@ -106,21 +98,17 @@ class ApiParts:
 
         ledger.on_change = ledger_changed
         task_states = NodeTasks(  # answers queries about tasks' states and results
-            local,
-            sites,
-            running.results,
-            local.reports,
-            self.delay_lookup,
-            waiters=waiters,
-            loss=lambda: kafka.ownership.gate.loss,  # describes an earlier ledger that was lost, if any
+            local, sites, running.results, local.reports, self.delay_lookup, waiters=waiters, gate=gate
         )
-        backlog = BacklogTracker(local, submits, local.catalog, partition_count=lambda: scanner.task_partitions)
-        local_tasks = LocalTasks(prefix, sites)
+        backlog = BacklogTracker(local, routes, local.catalog, partition_count=lambda: scanner.task_partitions)
+        local_tasks = LocalTasks(sites)
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(local, local_tasks.reply)
         jobs = Jobs(settings, ledger, running.results)
-        self.needed_results = NeededResults(settings, ledger, running.results, jobs, kafka.durable, local.failed)
-        early = EarlyRuns(prefix, ledger, self.delay_lookup, kafka.durable)
+        self.needed_results = NeededResults(
+            settings, ledger, running.results, jobs, kafka.producers.durable, local.failed
+        )
+        early = EarlyRuns(prefix, ledger, self.delay_lookup, kafka.producers.durable)
         parts_with_counters = (
             sites,
             submits,
@@ -135,9 +123,10 @@ class ApiParts:
         self.components = ApiComponents(
             ledger=ledger,
             ledger_directory=LedgerDirectory(
-                settings.data_dir / "ledger", settings.listen, ledger.leader, kafka.ownership.gate.is_owned.is_set
+                settings.data_dir / "ledger", settings.listen, ledger.leader, gate.is_owned.is_set
             ),
-            topic_ownership=kafka.ownership,
+            gate=gate,
+            owner_record=kafka.ownership.record,
             submits=submits,
             aliases=aliases,
             tasks=task_states,
@@ -148,7 +137,7 @@ class ApiParts:
                 self.delay_lookup,
                 stored_tasks,
                 history,
-                submits,
+                routes,
                 peer_queries,
                 jobs,
                 deletions=kafka.audit.since_key,
@@ -168,18 +157,16 @@ class ApiParts:
             views=NodeViews(
                 local,
                 sites,
-                submits,
-                why_not_ready=local.why_not_ready,
+                routes,
                 counted=(*parts_with_counters, aliases),
                 drain=running.drain,
                 problems=lambda: [*kafka.watch.problems.current(), *kafka.audit.problems()],
-                loss=lambda: kafka.ownership.gate.loss,
+                gate=gate,
             ),
             runs=run_statistics,
             changes=changes,
             handlers=local.handlers,
             missing=missing,
-            topic_switch=kafka.topic_switch,
             schedules=Schedules(ledger, local.schedules, submits),  # adds, changes and lists schedules
             backlog=backlog,
             peers=peer_queries,
@@ -196,23 +183,14 @@ def _submits(local: LocalParts, kafka: KafkaParts, absent: AbsentHandlers, alias
         local.executor.handlers, local.others.directory, limits.rules, lambda: absent.day_by_handler, guarantee
     )
     debounced = DebouncedSubmits(
-        prefix,
-        ledger,
-        kafka.durable,
-        local.orders.bursts,
-        local.others,
-        lambda: local.cancels.state.unwanted,
-        limits.rules,
+        prefix, ledger, kafka.producers.durable, local.orders.bursts, lambda: local.cancels.state.unwanted, limits.rules
     )
     return Submits(
         Routes(prefix, known, local.labels.lane_for, limits.max_backlog_s),
         ledger,
-        kafka.bulk,
-        kafka.prompt,
-        kafka.durable,
+        kafka.producers,
+        local.others,
         gate=kafka.ownership.gate,
-        older_than=local.others.older_than,
-        refresh_workers=local.others.refresh_workers,
         debounced=debounced,
         aliases=aliases,
     )

@@ -62,11 +62,11 @@ class LocalParts:
         self.cancels = CancelsTable()
         self.orders = OrderTable()
         self.aliases = AliasTable()
-        self.version = VersionTable()
         self.partitions = PartitionsTable()
         self.permits = PermitsTable()
         self.inbox = FlowInbox()
         self.reports = TaskReports()
+        self.result_floor: Callable[[], int] = lambda: 0  # until the result reader exists
         self.ledger = KeyService(
             settings.listen,
             settings.peers,
@@ -82,7 +82,7 @@ class LocalParts:
                 self.labels.table,
                 self.schedules,
                 self.cancels,
-                self.version,
+                VersionTable(),
                 self.partitions,
                 self.orders,
                 self.orders.bursts,

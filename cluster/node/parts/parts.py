@@ -1,22 +1,32 @@
 """Starts and stops the parts of a node that need Kafka.
 
-`Parts.start` does not start them all. `TopicOwnership` first confirms that the Kafka topics belong to this cluster, and
-then calls back to start the parts that use the topics.
+`Parts.start` does not start them all. Its thread `startup` first confirms that the Kafka topics belong to this cluster,
+and then starts the parts that use the topics.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from enum import Enum, auto
-from functools import partial
 from typing import Protocol
 
+from quorate.cluster.node.dead_letters.settled_records import SettledRecords
+from quorate.cluster.node.delays.delay_lookup import DelayIndexer
+from quorate.cluster.node.delays.purged_delays import PurgedDelays
+from quorate.cluster.node.housekeeping import Housekeeping
+from quorate.cluster.node.limits.limit_commands import Kind
+from quorate.cluster.node.limits.shared_totals import SharedTotals
+from quorate.cluster.node.members.last_will import LastWill
+from quorate.cluster.node.members.vote_keeper import VoteKeeper
+from quorate.cluster.node.ordering.order_keeper import OrderKeeper
 from quorate.cluster.node.parts.api_parts import ApiParts
-from quorate.cluster.node.parts.background_parts import BackgroundParts
 from quorate.cluster.node.parts.kafka_parts import KafkaParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.parts.running_parts import RunningParts
-from quorate.cluster.values.formats.owner_record import LedgerLoss
+from quorate.cluster.node.topics.lost_dependencies import LostDependencies
+from quorate.cluster.node.topics.topic_chores import TopicChores
+from quorate.cluster.values.log.topics import dead_topic
+from quorate.cluster.watched_thread import WatchedThread
 
 LEAVE_S = 6.0  # timeout for handing over the partitions
 
@@ -53,11 +63,7 @@ class Parts:
     def __init__(self, local: LocalParts) -> None:
         self.is_started = False
         self._workers = local.workers
-        self._kafka = kafka = KafkaParts(
-            local,
-            on_owned=partial(self._start, Start.TOPICS_OWNED),
-            on_caught_up=self._start_reading,  # called next, once this node's copy of the ledger is current
-        )
+        self._kafka = kafka = KafkaParts(local)
         self._running = running = RunningParts(local, kafka, is_refused=self._is_refused)
         api = ApiParts(local, kafka, running)
         self.api = api.components
@@ -81,17 +87,17 @@ class Parts:
             api.scheduler: Start.SEPARATELY,
             api.needed_results: Start.CAUGHT_UP,
             self.api.peers: Start.WITH_NODE,
-            kafka.topic_switch: Start.WITH_NODE,
+            kafka.legacy_migration: Start.CAUGHT_UP,
             background.housekeeping: Start.WITH_NODE,
-            kafka.ownership: Start.WITH_NODE,
+            WatchedThread("startup", self._start_up, local.failed, kafka.ownership.stopping.set): Start.WITH_NODE,
             local.broadcasts: Start.WITH_NODE,
         }
 
     def _is_refused(self, handler: str) -> bool:
-        return handler in self.api.submits.cluster_backlog().filling
+        return handler in self.api.submits.routes.cluster_backlog().filling
 
     def start(self) -> None:
-        """Start the parts that do not touch the topics. `TopicOwnership` starts the others later."""
+        """Start the parts that do not touch the topics. `_start_up` starts the others later."""
         self.is_started = True
         self._running.drain.apply()  # the node may have been drained before it restarted
         self._running.start_flow()
@@ -102,8 +108,14 @@ class Parts:
             if when is now:
                 service.start()
 
-    def _start_reading(self, loss: LedgerLoss) -> None:
-        """Start consuming tasks. `loss` describes the last ledger that was lost."""
+    def _start_up(self) -> None:
+        """Start each part as soon as it is safe. This waits for Kafka and for a quorum."""
+        ownership = self._kafka.ownership
+        if not ownership.claim():
+            return
+        self._start(Start.TOPICS_OWNED)
+        if (loss := ownership.catch_up()) is None:
+            return
         # The key ceiling is raised next. A node that sees the new one before this announcement skips keys needlessly.
         self._background.housekeeping.announce_resumed()
         self._running.flow.lose_ledger(loss)
@@ -112,6 +124,7 @@ class Parts:
         self._start(Start.CAUGHT_UP)
         self._running.partition_keeper.start()  # it outlives the services, to hand over their partitions
         self._running.accept_workers(loss)
+        ownership.confirm()
 
     def why_not_ready(self) -> str:
         """Return why this node is not ready, or "" if it is.
@@ -122,7 +135,7 @@ class Parts:
             return self._kafka.watch.refusal
         if self._kafka.ownership.is_rebuilding:
             return "it is rebuilding a lost ledger from Kafka"
-        if not self._kafka.ownership.is_confirmed.is_set():
+        if not self._kafka.ownership.gate.is_confirmed.is_set():
             return "it is waiting for a quorum to confirm that this cluster owns the Kafka topics"
         return self._running.scanner.refusal or self._running.delayer.trouble or self._running.partition_keeper.trouble
 
@@ -148,9 +161,48 @@ class Parts:
             service.stop()
         self.api.history.store()
         self.stop_producers()
-        self._kafka.ownership.leave()
+        self._kafka.ownership.heartbeat.stop()
         self._running.partition_keeper.stop()
 
     def stop_producers(self) -> None:
         """Stop the producers. Unlike the other parts, they run from construction, even if `start` is never called."""
         self._kafka.stop_producers()
+
+
+class BackgroundParts:
+    """Constructs the parts that do periodic background work."""
+
+    def __init__(self, local: LocalParts, kafka: KafkaParts, running: RunningParts, api: ApiParts) -> None:
+        settings, ledger, executor, limits = local.settings, local.ledger, local.executor, local.limits
+        components, watch, is_confirmed = api.components, kafka.watch, kafka.ownership.gate.is_confirmed
+        settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
+            settings.kafka_access,
+            dead_topic(settings.prefix),
+            outcome_of=lambda key: ledger.outcome(key) or "",
+            is_settled=running.results.is_settled,
+            watch=watch,
+        )
+        self.lost_dependencies = LostDependencies(local, running.flow, running.results, kafka.audit)
+        watch.on_replaced.append(self.lost_dependencies.topics_replaced)
+        self.topic_chores = TopicChores(local, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies)
+        # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
+        self.limit_shares = SharedTotals(limits.own, ledger, executor, running.flow, failed=local.failed)
+        self.purged_delays = PurgedDelays(local, api.delay_lookup, components.delayed, components.history)
+        self.delay_indexer = DelayIndexer(api.delay_lookup, local.failed)
+        chores = (
+            self.limit_shares.start_if_needed,
+            lambda: api.scheduler.start_if_needed() if is_confirmed.is_set() else None,
+            running.drain.apply,
+            components.doubts.watch,
+            api.delay_lookup.close_if_idle,
+            components.runs.sample,
+            components.history.store,
+            lambda: local.handlers.set_disabled(limits.state().paused_names(Kind.SOURCE)),
+            # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
+            *(() if settings.workers_listen else [LastWill(settings, ledger, executor).renew]),
+            VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
+            OrderKeeper(ledger, local.orders).propose,  # cleans up the table of ordered tasks
+            lambda: self.purged_delays.start_if_needed() if is_confirmed.is_set() else None,
+            lambda: self.delay_indexer.start_if_needed(components.backlog.delayed) if local.is_voter() else None,
+        )
+        self.housekeeping = Housekeeping(local, running.flow, api, self.topic_chores, chores)

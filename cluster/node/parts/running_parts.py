@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from quorate.cluster.compat.topic_switch import has_legacy_topics
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.node.delays.delay_lookup import is_record_replaced
 from quorate.cluster.node.delays.delayer import Delayer
@@ -36,40 +35,34 @@ class RunningParts:
             settings.prefix,
             local.alias_repair,
             kafka.flushes,
-            producer=kafka.durable,
+            producer=kafka.producers.durable,
             failed=local.failed,
-            monitor=kafka.ownership.kafka_client,  # lets the scanner close its own consumer while it is idle
+            monitor=kafka.ownership.heartbeat.client,  # lets the scanner close its own consumer while it is idle
             watch=kafka.watch,
         )
-        self.flow = FlowThread(local, self.scanner, kafka.durable, local.inbox, self.history_buffer)
+        self.results = ResultReader(
+            settings,
+            kafka.producers.durable,
+            is_voter=local.is_voter,
+            first_unissued_key=partial(_first_unissued_key, ledger),
+            failed=local.failed,
+            watch=kafka.watch,
+        )
+        local.result_floor = self.results.floor
+        self.flow = FlowThread(local, self.scanner, kafka.producers.durable, local.inbox, self.history_buffer)
         self.is_replaced = partial(is_record_replaced, ledger, local.orders.bursts)
         self.delayer = Delayer(
             local,
-            kafka.durable,
+            kafka.producers.durable,
             self.flow,
             flushes=kafka.flushes,
             watch=kafka.watch,
             is_refused=is_refused,
             is_replaced=self.is_replaced,
         )
-        self.partition_keeper = PartitionKeeper(
-            local,
-            local.partitions,
-            local.version,
-            self.scanner,
-            [self.delayer],
-            is_new_cluster=not has_legacy_topics(settings),
-        )
+        self.partition_keeper = PartitionKeeper(local, local.partitions, self.scanner, [self.delayer])
         self.drain = Drain(local, self.flow, self.partition_keeper)
-        self.results = ResultReader(
-            settings,
-            kafka.durable,
-            is_voter=local.is_voter,
-            first_unissued_key=partial(_first_unissued_key, ledger),
-            failed=local.failed,
-            watch=kafka.watch,
-        )
-        self._local, self._producer = local, kafka.durable
+        self._local, self._producer = local, kafka.producers.durable
 
     def start_flow(self) -> None:
         """Start the flow thread, and have it and the workers' agents told of the changes that they wait for."""

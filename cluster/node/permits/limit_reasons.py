@@ -14,8 +14,6 @@ from quorate.cluster.values.log.reasons import Cause, Reason
 from quorate.executor import Limit
 from quorate.executor.internal_api import TENANT
 
-UPGRADE = Reason(Cause.UPGRADE, "the handler has limits, which apply only once no node runs a version before 0.4")
-
 
 def reason_of(account: Account, need: Need, tenant: str, rules: OperatorRules, wall_ms: int) -> Reason:
     """Return a reason that is equal for all tenants with the same value. `tenant` is a digest."""

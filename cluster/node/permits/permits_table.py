@@ -25,7 +25,6 @@ from typing import Any
 import msgpack
 
 from quorate.cluster.node.limits.limit_pauses import LimitPauses
-from quorate.cluster.node.members import features
 from quorate.cluster.node.permits.needs import period_ms_of, units_of
 from quorate.cluster.node.permits.rate_clock import RateClock
 from quorate.cluster.node.permits.usage import NUMBER_MAX, UNUSED, Usage, from_row, to_row
@@ -77,11 +76,6 @@ class PermitsTable:
         self.on_change: Callable[[], None] = lambda: None
         self._usages: OrderedDict[str, Usage] = OrderedDict()  # in the order in which they are swept
         self._sessions: dict[int, _Session] = {}
-
-    @property
-    def protocol_min(self) -> int:
-        feature = features.PERMIT_REFUNDS if self._has_refunds else features.NAMED_LIMITS
-        return 0 if self.is_unused else feature.protocol
 
     def usage(self, subject: str) -> Usage:
         return self._usages.get(subject, UNUSED)

@@ -130,13 +130,11 @@ class TaskPermits:
                 permit.has_run = True
                 self._spend(permit, permit.needs, int(1000 * run_s), now_ms)
 
-    def correct(self, key: int, cost: int, *, may_refund: bool, now_ms: int) -> None:
-        """Replace a running task's cost. Without `may_refund`, units that were spent already stay spent."""
+    def correct(self, key: int, cost: int, *, now_ms: int) -> None:
+        """Replace a running task's cost."""
         permit = self._permits.get(key)
         if permit is None or permit.session != self.account.session:
             return
-        if permit.spent and not may_refund:
-            cost = max(cost, permit.real_cost)
         for need, expiry_ms in permit.spent:
             change = need.units(cost) - need.units(permit.real_cost)
             if change < 0:

@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 
 WINDOW_SLOTS = 64  # expiry times are rounded up to this fraction of the period, which bounds the size of a window
 NUMBER_MAX = 2**53
-# Units that a clock further ahead has spent are ignored. Only version 0.4, which has no rate clock, can be that far
-# behind, but all replicas must apply its commands alike.
+# Units that a clock further ahead has spent are ignored. Only the commands of format 4, which has no rate clock, can be
+# that far behind, but they must replay unchanged.
 CLOCK_ERROR_MS = 60_000
 
 Place = tuple[int, int]  # a waiter's number and session; the lowest is first in every line

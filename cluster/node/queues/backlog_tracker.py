@@ -17,7 +17,7 @@ from quorate.cluster.node.load.backlog_counts import BacklogCounter, ClusterBack
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.cluster.node.members.worker_catalog import WorkerCatalog
 from quorate.cluster.node.queues.queue_counts import QueueCounter, WorkerHandlers
-from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.values.views import QueuesView
 from quorate.cluster.values.workers.handler_patterns import ANY_TASK, HandlerNames
 
@@ -29,17 +29,17 @@ class BacklogTracker:
 
     Args:
         context: The parts that the whole node shares.
-        submits: Receives each count.
+        routes: Receives each count.
         catalog: Has the handlers of the workers.
         partition_count: Returns the number of partitions of the task topic, or 0 if it is unknown.
     """
 
     def __init__(
-        self, context: NodeContext, submits: Submits, catalog: WorkerCatalog, partition_count: Callable[[], int]
+        self, context: NodeContext, routes: Routes, catalog: WorkerCatalog, partition_count: Callable[[], int]
     ) -> None:
         self._catalog = catalog
         self._labels = context.labels
-        self._submits = submits
+        self._routes = routes
         self._limits = context.limits
         self._partition_count = partition_count
         # The last count and its statuses share one attribute, so that another thread always reads a matching pair.
@@ -68,7 +68,7 @@ class BacklogTracker:
         )
         # The count is only as recent as the older of its two parts: the partitions and the delayed tasks.
         complete_ms = min(backlog.complete_ms, self._delayed_at_ms)
-        self._submits.update_backlog(replace(backlog, complete_ms=complete_ms))
+        self._routes.update_backlog(replace(backlog, complete_ms=complete_ms))
         self._latest = backlog, statuses
 
     def queues(self) -> QueuesView:

@@ -17,8 +17,6 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply, Why
 from quorate.cluster.node.queues.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.node.workers.sites import Sites
-from quorate.cluster.values.log.records import PartitionId
-from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.views import UnfinishedView
 
 RUNNING_MAX = 50_000  # running tasks to consider, longest-running first
@@ -31,30 +29,13 @@ TASKS_BYTES_MAX = 100_000  # for a page of running tasks
 ARGUMENTS_BYTES_MAX = 32_000  # for the arguments of one running task
 
 
-def partition_name(prefix: str, partition: PartitionId) -> str:
-    """Return the short name that identifies a partition in a cursor. `prefix` is the cluster's topic prefix.
-
-    The name is the partition's number. For the task topics of versions 0.1 and 0.2 it is "TOPIC.NUMBER", where TOPIC
-    lacks the prefix.
-    """
-    topic, number = partition
-    return str(number) if topic == tasks_topic(prefix) else f"{topic.removeprefix(prefix)}.{number}"
-
-
-def named_partition(prefix: str, name: str) -> PartitionId:
-    """Return the partition that `partition_name` gave this name."""
-    topic, _, number = name.rpartition(".")
-    return prefix + topic if topic else tasks_topic(prefix), int(number)
-
-
 class LocalTasks:
     """Answers the queries of `peer_queries.py`. Thread-safe.
 
     A node answers for its workers too.
     """
 
-    def __init__(self, prefix: str, sites: Sites) -> None:
-        self._prefix = prefix
+    def __init__(self, sites: Sites) -> None:
         self._sites = sites
         self._flow = sites.own.flow
 
@@ -77,8 +58,8 @@ class LocalTasks:
     def _unfinished_offsets(self, query: Query) -> list[PartitionOffsets]:
         """Return, per partition, the offsets of the matching unfinished tasks that follow the query's cursor."""
         cursor, found = parse_offsets(query.cursor), []
-        for partition, offsets in sorted(self._flow.open_offsets(query.handler, query.tenant).items()):
-            name = partition_name(self._prefix, partition)
+        for (_, number), offsets in sorted(self._flow.open_offsets(query.handler, query.tenant).items()):
+            name = str(number)
             offsets.remove_range(0, cursor.get(name, 0))
             if offsets:
                 found.append((name, offsets))

@@ -34,7 +34,7 @@ NOT_DELAYED = "the task is not delayed or waiting for a retry"  # an error of `r
 _ALSO_IN_DESCRIPTION = ("handler", "kind", "priority", "submitted_ms", "failed_attempts", "error")
 _NUMBERS_BYTES = 100  # an upper bound for the numeric fields of an encoded view
 _POSITION = re.compile(r"([0-9]{1,19}):([0-9]{1,19})")
-_OFFSET = re.compile(r"([a-z.-]{0,40}[0-9]{1,9}):([0-9]{1,18})")  # a partition's name and an offset
+_OFFSET = re.compile(r"([0-9]{1,9}):([0-9]{1,18})")  # a partition's number and an offset
 
 Position = tuple[int, int]  # (due_ms, key)
 

@@ -12,7 +12,6 @@ from collections.abc import Container, Sequence
 
 from quorate.cluster.kafka.queries.search import open_search, partition_of_message, search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, merge_nearby, side_by_side
-from quorate.cluster.node.queues.local_tasks import named_partition
 from quorate.cluster.node.queues.queue_messages import PartitionOffsets
 from quorate.cluster.node.queues.unfinished_pages import PAGE_BYTES_MAX, PartitionRows, Query, size_of
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -20,6 +19,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import decode_envelope, decode_key
 from quorate.cluster.values.formats.log_record import decode_logged
 from quorate.cluster.values.log.records import Span, StoredRecord
+from quorate.cluster.values.log.topics import tasks_topic
 from quorate.cluster.values.views import UnfinishedView
 from quorate.consensus import ClaimState, KeyService
 
@@ -32,7 +32,7 @@ class WaitingTasks:
 
     def __init__(self, kafka: KafkaAccess | str, prefix: str, ledger: KeyService) -> None:
         self._kafka = kafka
-        self._prefix = prefix
+        self._topic = tasks_topic(prefix)
         self._ledger = ledger
 
     def read(
@@ -43,14 +43,15 @@ class WaitingTasks:
         `parts` has the offsets to read in each partition, and `running` the IDs of the tasks that are running. Reading
         ends early at a time or size limit, so each partition's result says in `stop` where the next page continues.
         """
-        if not parts:
+        # A node of 0.7 may also name partitions of legacy topics.
+        requests = {(self._topic, int(request.name)): request for request in parts if request.name.isdecimal()}
+        if not requests:
             return {}
         deadline, free_bytes = search_deadline(timeout_s / 2), READ_BYTES_MAX
-        requests = {named_partition(self._prefix, request.name): request for request in parts}
         results = {partition: PartitionRows(stop=request.offsets[-1] + 1) for partition, request in requests.items()}
         wanted = {partition: set(request.offsets) for partition, request in requests.items()}
         cursor = Cursor(*side_by_side({partition: _spans(request) for partition, request in requests.items()}))
-        with open_search(self._kafka, sorted({topic for topic, _ in requests}), timeout_s) as search:
+        with open_search(self._kafka, [self._topic], timeout_s) as search:
             for record in search.records(
                 cursor, deadline, where=lambda message: message.offset() in wanted[partition_of_message(message)]
             ):
@@ -70,7 +71,7 @@ class WaitingTasks:
         """Describe the task in a record. Return None if the record is invalid or the task is not waiting."""
         try:
             key = decode_key(record.key)  # the task's ID
-            queue, value = decode_logged(record.topic, record.value)
+            queue, value = decode_logged(record.value)
             envelope = decode_envelope(value)
         except RecordError:
             return None

@@ -24,9 +24,7 @@ from itertools import chain, islice, pairwise
 
 from pyroaring import BitMap64
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
-from quorate.cluster.kafka.queries.open_dependents import dependents_in
-from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.open_records import OpenRecords, dependents_in
 from quorate.cluster.kafka.queries.record_keys import record_keys
 from quorate.cluster.kafka.queries.search import read_topic
 from quorate.cluster.node.dead_letters.dead_search import decode_task
@@ -45,7 +43,14 @@ from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock, decode_block
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.log.records import StoredRecord
-from quorate.cluster.values.log.topics import dead_topic, delay_topics, history_topic, keyed_topics, results_topic
+from quorate.cluster.values.log.topics import (
+    dead_topic,
+    delay_topics,
+    history_topic,
+    keyed_topics,
+    legacy_topics,
+    results_topic,
+)
 from quorate.consensus import KeyService, Outcome
 
 KAFKA_TIMEOUT_S = 8.0
@@ -153,7 +158,7 @@ class LedgerRebuild:
                 keys.update(_decode_keys(message.key() for message in messages))
                 ready = (one for one in messages if topic not in tiers or _is_due(one.value() or b"", now_ms))
                 due.update(_decode_keys(message.key() for message in ready))
-                for _, envelope in dependents_in(topic, messages):
+                for _, envelope in dependents_in(messages):
                     highest = max(highest, highest_key(packed_dependencies(envelope)))
         return keys, due, highest
 

@@ -6,7 +6,6 @@ from contextlib import suppress
 
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.node.dispatch.parked import blocked_keys
-from quorate.cluster.node.members import features
 from quorate.cluster.node.ordering.burst_rebuild import QueuedRevision, rebuilding_commands, stored_revisions
 from quorate.cluster.node.ordering.bursts import ROWS_MAX, BurstTable, drop
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -40,11 +39,7 @@ def drop_lost_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, 
 
 def rebuild_bursts(kafka: KafkaAccess | str, prefix: str, ledger: KeyService, bursts: BurstTable, now_ms: int) -> None:
     """Enter the queued bursts in a new or restored ledger. Raises like `drop_lost_bursts`."""
-    # `OtherNodes.older_than` would also count the sessions in a restored ledger, whose nodes are gone.
-    protocols, own = ledger.peer_protocols(), ledger.statistics().node
-    others = {*protocols, *ledger.members()} - {own}
-    may_reopen = all(protocols.get(node, 0) >= features.BURST_REOPENING.protocol for node in others)
-    for command in rebuilding_commands(bursts, _queued(kafka, prefix), now_ms, may_reopen=may_reopen):
+    for command in rebuilding_commands(bursts, _queued(kafka, prefix), now_ms):
         ledger.command(command)
 
 
@@ -57,7 +52,7 @@ def _queued(kafka: KafkaAccess | str, prefix: str) -> set[QueuedRevision]:
                 if name in (value := message.value() or b""):
                     with suppress(RecordError):
                         delayed = decode_delayed(value) if topic in tiers else None
-                        task = decode_envelope(delayed.value if delayed else decode_logged(topic, value)[1])
+                        task = decode_envelope(delayed.value if delayed else decode_logged(value)[1])
                         if task.revision:
                             key, due_ms = decode_key(message.key()), delayed.due_ms if delayed and not task.after else 0
                             found.add(QueuedRevision(task.order, key, task.revision, task.submitted_ms, due_ms))

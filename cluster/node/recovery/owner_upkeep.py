@@ -1,7 +1,7 @@
 """Reads and writes this cluster's owner record, and keeps its nodes, voters and key ceiling current.
 
-Every node may raise the ceiling and record the voters, because the leader may run a version that does neither. Of
-several concurrent records only the first is valid. Only the leader follows the non-voting nodes, which change often.
+Every node may raise the ceiling and record the voters. Of several concurrent records only the first is valid. Only the
+leader follows the non-voting nodes, which change often.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 
-from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.clocks import polling, wall_clock_ms
 from quorate.cluster.kafka.topics.heartbeat import PARTITION
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
@@ -24,6 +24,8 @@ from quorate.cluster.values.formats.owner_record import NOBODY, LedgerLoss, Owne
 from quorate.executor.internal_api import is_loopback
 
 WRITE_TIMEOUT_S = 10.0
+RECORD_VOTER_S = 3.0  # the longest that adding a voter waits for the owner record
+POLL_S = 0.2
 
 
 def host_if_loopback(addresses: Collection[str]) -> str:
@@ -123,6 +125,15 @@ class OwnerUpkeep:
         is_answered = threading.Event()
         self._producer.send(self._topic.topic, [(b"", record)], lambda _: is_answered.set(), fixed_partition=PARTITION)
         is_answered.wait(WRITE_TIMEOUT_S)
+
+    def await_voter(self, voter: str, timeout_s: float) -> None:
+        """Wait briefly until the record lists a new voter, which keeps the former voters from starting over.
+
+        Any thread may call this.
+        """
+        for _ in polling(min(timeout_s, RECORD_VOTER_S), POLL_S):
+            if (owner := self.latest) is None or voter in owner.voters:
+                return
 
     def _wanted(self) -> _Wanted:
         ledger = self._ledger

@@ -2,7 +2,9 @@
 
 A task that returns None stores no result, so a missing result normally means None. The *floor* is a key above all keys
 whose results have expired. With a floor of 500, a missing result is None for task 700, but may have been deleted for
-task 300. A node that has just started gets its floor from the nodes that ran before it:
+task 300. If task 300 finishes only now, its None is therefore stored like any other result.
+
+A node that has just started gets its floor from the nodes that ran before it:
 
 1. Running nodes periodically publish their floor in the results topic.
 2. Kafka keeps each result for some extra time after its TTL, called the *slack*. A floor above the result's key is

@@ -4,10 +4,10 @@ Results are records in a Kafka topic, and are available for `ttl_s`. The index c
 ones, it remembers only which *chunk* (a short range of offsets) contains the key, and the caller reads that chunk from
 Kafka. Dead-letter records are indexed in the same way.
 
-A task that returns None stores no result. So if a task has finished, the whole topic has been indexed, and the index
-does not have the key, the caller concludes that the result is None. An expired result must never be mistaken for that,
-so the index remembers every key that ever had a result, and reports the expired ones as *gone*. For the results that
-Kafka deleted before the node could read them, see `floors.py`.
+A task that returns None usually stores no result. So if a task has finished, the whole topic has been indexed, and the
+index does not have the key, the caller concludes that the result is None. An expired result must never be mistaken for
+that, so the index remembers every key that ever had a result, and reports the expired ones as *gone*. For the results
+that Kafka deleted before the node could read them, see `floors.py`.
 """
 
 from __future__ import annotations

@@ -53,7 +53,7 @@ Answer = TypeVar("Answer")
 _log = logging.getLogger(__name__)
 
 
-class ResultReader:
+class ResultReader(WatchedThread):
     """The `results` thread and its indexes. Thread-safe. `producer` must use `acks=all`.
 
     `first_unissued_key(timeout_s)` asks the Raft group for the lowest key that it has never issued, and returns None
@@ -104,20 +104,17 @@ class ResultReader:
             self._saved_stamp = self._stamp_path.read_text(encoding="ascii")
         self._upkeep_at = 0.0
         self._was_asked = threading.Event()
-        self._thread = WatchedThread("results", self._run, failed)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
+        super().__init__("results", self._run, failed)
 
     def find(self, keys: Iterable[int], *, has_read_all: bool = False) -> dict[int, Found]:
         """Look up results in memory. Pass `has_read_all` if that method has just returned True for these keys.
 
-        An answer has the result's value, or the offset ranges (*spans*) to pass to `fetch`, or says that it is gone.
+        An answer has the result's value, or the offset ranges (*spans*) to pass to `fetch`. It says that a result is
+        gone only with `has_read_all`, because a task with an old key may have just stored one that is not indexed yet.
         """
         with self._lock:
             found = self._index.find(keys, wall_clock_ms())
-            if has_read_all or not self._has_backlog(self._results_topic):
-                return found
-        return {key: Found() if one.is_gone else one for key, one in found.items()}  # it may still turn up
+        return found if has_read_all else {key: Found() if one.is_gone else one for key, one in found.items()}
 
     def fetch(self, wanted: Mapping[int, Sequence[Span]], timeout_s: float) -> dict[int, Found]:
         """Return each key's newest result in its spans, or that it is gone. Keys not read in time are omitted."""
@@ -129,6 +126,10 @@ class ResultReader:
             for key, stored in newest.items()
             if is_complete or stored is None or stored.value != LOST_RESULT
         }
+
+    def floor(self) -> int:
+        """Return the key below which a missing result may count as gone, or an estimate until a floor is adopted."""
+        return self._index.floor if self._floors.is_known else self._first_new_key or 0
 
     def aging_keys(self) -> BitMap64:
         """Return the keys whose newest results have reached about half of their TTL. Raises `Unavailable`."""
@@ -205,7 +206,7 @@ class ResultReader:
 
     def _run(self) -> None:
         """Index both topics until the node stops, and start over if one is replaced."""
-        stopping = self._thread.stopping
+        stopping = self.stopping
         while not (stopping.is_set() or self._is_voter() or self._was_asked.wait(POLL_S)):
             pass
         with closing(self._topic_offsets), closing(self._chunks), closing(self._dead_chunks):
@@ -270,7 +271,7 @@ class ResultReader:
             return
         with closing(topics):
             while not (
-                self._thread.stopping.is_set()
+                self.stopping.is_set()
                 or self._follower.is_outdated
                 or self._has_new_partitions
                 or self._is_rotated.is_set()
@@ -288,12 +289,12 @@ class ResultReader:
 
         Return None if the node stops or a topic is replaced.
         """
-        while not (self._thread.stopping.is_set() or self._follower.is_outdated):
+        while not (self.stopping.is_set() or self._follower.is_outdated):
             try:
                 return request(START_TIMEOUT_S)
             except Unavailable as error:
                 _log.info("results_not_read_yet why=%s", error)
-                self._thread.stopping.wait(POLL_S)
+                self.stopping.wait(POLL_S)
         return None
 
     def _add(self, batch: Rows) -> None:

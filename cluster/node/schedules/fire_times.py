@@ -50,7 +50,7 @@ class FireTimes:
             self._zone = find_zone(zone.strip() or "UTC")
         except Refused as error:
             raise ScheduleError(str(error)) from None
-        self.zone = self._zone.key  # the official spelling, which older nodes need
+        self.zone = self._zone.key  # the official spelling
         if self.cron:
             if len(self.cron.split()) != 5:
                 raise ScheduleError(f"cron expression {self.cron[:80]!r}: expected {CRON_FIELDS}")

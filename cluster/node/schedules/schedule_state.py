@@ -16,8 +16,8 @@ TEXT_CHARACTERS_MAX = 300  # for any string without a limit of its own
 _TYPES = {"str": str, "int": int, "bytes": bytes}
 _FIELD_TYPES = {field.name: _TYPES[str(field.type)] for field in fields(Schedule)}
 _DEFAULTS = [field.default for field in fields(Schedule)]
-# Older nodes and commands know only this many fields of `Schedule`. So that those nodes can read a row, later fields
-# are left off its end while they have their default values.
+# A stored row or command has at least this many fields of `Schedule`, as in format 1. Later fields are left off its end
+# while they have their default values.
 ORIGINAL_FIELD_COUNT = 14
 
 

@@ -47,7 +47,7 @@ BATCH_MAX = 500  # the maximum number of schedules decided, and of firings store
 log = logging.getLogger(__name__)
 
 
-class ScheduleRunner:
+class ScheduleRunner(OnDemandThread):
     """The `schedules` thread.
 
     `node` is this node's peer address. `has_changed` is set whenever `table` changes. `submits` reserves keys and
@@ -64,7 +64,7 @@ class ScheduleRunner:
         submits: Submits,
         producer: TaskProducer,
         failed: Failed,
-        older_than: Callable[[features.Release], Collection[str]] = lambda feature: (),
+        older_than: Callable[[int], Collection[str]] = lambda feature: (),
     ) -> None:
         self._node = node
         self._table = table
@@ -72,13 +72,11 @@ class ScheduleRunner:
         self._ledger = ledger
         self._submits = submits
         self._producer = producer
-        self._failed = failed
         self._older_than = older_than
         self._agenda: Agenda | None = None  # the schedules by next due time; only while this node leads
         self._backoffs: dict[str, tuple[float, str]] = {}  # by schedule name: monotonic retry time, and reason
         self.counters = dict.fromkeys(("schedules_fired", "schedules_skipped"), 0)
-        self._thread = OnDemandThread("schedules", self._run, self._failed)
-        self.start = self._thread.start
+        super().__init__("schedules", self._run, failed)
         self._is_needed = False  # becomes true once there is a schedule, and stays true
 
     def start_if_needed(self) -> None:
@@ -88,18 +86,18 @@ class ScheduleRunner:
             self.start()
 
     def stop(self, timeout_s: float = TIMEOUT_S) -> None:
-        self._thread.stopping.set()
+        self.stopping.set()
         self._has_changed.set()
-        self._thread.stop(timeout_s)
+        super().stop(timeout_s)
 
     def _run(self) -> None:
-        while not self._thread.stopping.is_set():
+        while not self.stopping.is_set():
             self._has_changed.wait(self._wait_s())
             try:
                 self._step()
             except (Unavailable, ConsensusError, TimeoutError) as error:
                 log.info("schedules_wait why=%s", error)
-                self._thread.stopping.wait(RETRY_S)
+                self.stopping.wait(RETRY_S)
 
     def _wait_s(self) -> float:
         next_ms = None if self._agenda is None else self._agenda.next_ms()
@@ -154,7 +152,7 @@ class ScheduleRunner:
                 count += len(decision.times)
             if count >= BATCH_MAX:
                 break
-        new_keys = iter(self._submits.issue_keys(count, TIMEOUT_S))
+        new_keys = iter(self._submits.keys.issue_keys(count, TIMEOUT_S))
         proposals: list[tuple[str, Decision, Future[Any]]] = []
         for state, decision in decided:
             firings = [Firing(time_ms, next(new_keys)) for time_ms in decision.times]
@@ -163,7 +161,7 @@ class ScheduleRunner:
             proposals.append((state.schedule.name, decision, future))
         accepted = [self._await_proposal(*proposal) for proposal in proposals]
         if not all(accepted):
-            self._thread.stopping.wait(POLL_S)  # let the local table catch up
+            self.stopping.wait(POLL_S)  # let the local table catch up
 
     def _await_proposal(self, name: str, decision: Decision, future: Future[Any]) -> bool:
         """Wait for the ledger's answer, and return whether it accepted. If so, count the firings and log any skip."""

@@ -74,7 +74,7 @@ class SchedulesTable:
 
     @property
     def protocol_min(self) -> int:
-        return features.SCHEDULE_REWINDS.protocol if self._has_rewound else 0
+        return features.SCHEDULE_REWINDS if self._has_rewound else 0
 
     def states(self) -> dict[str, ScheduleState]:
         """Return a consistent copy of the states, by name."""

@@ -12,14 +12,13 @@ import queue
 import secrets
 import threading
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
 import msgpack
 
 from quorate.cluster.clocks import next_item, seconds_left
-from quorate.cluster.node.members import features
 from quorate.cluster.node.submitting.aliases import (
     AliasRow,
     AliasTable,
@@ -49,22 +48,13 @@ class AliasKeeper:
         address: This node's address in the Raft group.
         ledger: This node's access to the ledger.
         table: Its replica of the aliases.
-        older_than: See `OtherNodes.older_than`.
         failed: Receives the exception that kills the thread.
     """
 
-    def __init__(
-        self,
-        address: str,
-        ledger: KeyService,
-        table: AliasTable,
-        older_than: Callable[[features.Release], Collection[str]],
-        failed: Failed,
-    ) -> None:
+    def __init__(self, address: str, ledger: KeyService, table: AliasTable, failed: Failed) -> None:
         self._address = address
         self._ledger = ledger
         self._table = table
-        self._older_than = older_than
         self._lock = threading.Lock()
         self._gathered: dict[str, AliasRow] = {}  # a row stays until the ledger has it
         self._replies: dict[int, queue.SimpleQueue[tuple[str, AliasRow]]] = {}  # by the number of each open question
@@ -94,24 +84,19 @@ class AliasKeeper:
     def counters(self) -> dict[str, int]:
         return {"aliases": len(self._table)}
 
-    @property
-    def is_supported(self) -> bool:
-        """Whether all nodes know aliases."""
-        return not (self._table.is_unused and self._older_than(features.ALIASES))
-
     def assign(self, rows: Sequence[AliasRow], deadline: float, *, may_gather: bool = False) -> str:
         """Assign the aliases of stored tasks. Return why that failed, or ""."""
         if not rows or (may_gather and self._gather(rows)):
             return ""
         now_ms = int(time.time() * 1000)
         commands = alias_commands([to_assign(row, self._known(row.alias), now_ms) for row in rows])
-        if self._table.changes.is_unused and not self._older_than(features.ALIAS_CHANGES):
+        if self._table.changes.is_unused:
             commands.append(self._table.changes.first_command())
         return self._propose(commands, max(0.1, deadline - time.monotonic()))
 
     def release(self, rows: Sequence[AliasRow], deadline: float) -> None:
         """Stop keeping aliases for these dead tasks, which were discarded. After a failure, they expire as usual."""
-        if rows and not (self._table.changes.is_unused and self._older_than(features.ALIAS_CHANGES)):
+        if rows:
             self._propose(change_commands(Change.RELEASE, rows), max(0.1, deadline - time.monotonic()))
 
     def key_of(self, alias: str, timeout_s: float) -> int:

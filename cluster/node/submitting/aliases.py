@@ -19,7 +19,6 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.cluster.node.dependencies.links import DEAD
-from quorate.cluster.node.members import features
 from quorate.consensus import CommandRefused, Context, Outcome
 from quorate.consensus.ledger.packed.packed_map import SHARDS, PackedMap, shard_of
 
@@ -53,7 +52,7 @@ def alias_commands(rows: Sequence[AliasRow]) -> list[list[Any]]:
 
 
 def change_commands(change: Change, rows: Sequence[AliasRow]) -> list[list[Any]]:
-    """Return the commands that offer or release these aliases. All nodes must run version 0.7 or later."""
+    """Return the commands that offer or release these aliases."""
     return [[CHANGES_OPCODE, change.value, part] for part in _parts(rows)]
 
 
@@ -75,7 +74,7 @@ class AliasTable:
     """Stores the key and the due time of each alias, and a third item once it is released. Any thread may read.
 
     Attributes:
-        changes: The table that applies the commands which version 0.7 added.
+        changes: The table that applies the commands which format 7 added.
     """
 
     name = "aliases"
@@ -94,10 +93,6 @@ class AliasTable:
     def is_unused(self) -> bool:
         """Whether the ledger leaves this table out of snapshots."""
         return not self._assigned
-
-    @property
-    def protocol_min(self) -> int:
-        return 0 if self.is_unused else features.ALIASES.protocol
 
     def key_of(self, alias: str) -> int:
         """Return the key of the task that has this alias, or 0. An expired alias is found until it is swept."""
@@ -145,7 +140,7 @@ class AliasTable:
             return outcome is None
 
         self._tasks.prune(shard, is_kept)
-        if len(dead) > DEAD_PER_SHARD_MAX and not self.changes.is_unused:  # a replica of version 0.6 would keep them
+        if len(dead) > DEAD_PER_SHARD_MAX and not self.changes.is_unused:  # entries of format 6 must replay unchanged
             oldest = set(sorted(dead)[:-DEAD_PER_SHARD_MAX])
             self._tasks.prune(shard, lambda task: (task[1], task[0]) not in oldest)
 
@@ -160,7 +155,7 @@ class AliasTable:
 
 
 class AliasChanges:
-    """Offers and releases aliases. It is a table of its own, so that its first command shuts out older nodes."""
+    """Offers and releases aliases. It is a table of its own, which format 7 added."""
 
     name = "alias_changes"
     version = 1
@@ -169,10 +164,6 @@ class AliasChanges:
     def __init__(self, aliases: AliasTable) -> None:
         self._aliases = aliases
         self.is_unused = True
-
-    @property
-    def protocol_min(self) -> int:
-        return 0 if self.is_unused else features.ALIAS_CHANGES.protocol
 
     @staticmethod
     def first_command() -> list[Any]:

@@ -5,8 +5,9 @@ Its replica may lag, above all after a restart, and lack a reservation, a worker
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.values.dependencies import highest_key
@@ -21,15 +22,13 @@ HANDLER_UNSURE = "this node cannot yet tell whether a worker has the handler {!r
 
 
 class CatchUp:
-    """Thread-safe. `refresh_workers` updates `known` with the workers' handlers in the replica."""
+    """Thread-safe. `others` supplies `known` with the workers' handlers in the replica."""
 
-    def __init__(
-        self, ledger: KeyService, gate: KeyGate, known: KnownHandlers, refresh_workers: Callable[[], None]
-    ) -> None:
+    def __init__(self, ledger: KeyService, gate: KeyGate, known: KnownHandlers, others: OtherNodes) -> None:
         self._ledger = ledger
         self._gate = gate
         self._known = known
-        self._refresh_workers = refresh_workers
+        self._others = others
 
     def is_behind(self, tasks: Sequence[NewTask], timeout_s: float) -> bool:
         """Catch up if a task has an unknown key or handler. Return whether that failed."""
@@ -55,5 +54,5 @@ class CatchUp:
         except (ConsensusError, TimeoutError):
             return False
         if with_workers:
-            self._refresh_workers()
+            self._others.refresh_workers()
         return True

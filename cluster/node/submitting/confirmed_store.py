@@ -31,12 +31,14 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, wait
 from typing import Any, NamedTuple
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.writing.producer import TaskProducer
-from quorate.cluster.node.dependencies.links import Link
+from quorate.cluster.node.dependencies.links import Link, duplicate_link
 from quorate.cluster.node.ordering.task_order import PAIRS_MAX, TASKS_MAX, TASKS_PER_ORDER_MAX, Pair, append, confirm
 from quorate.cluster.node.submitting.fingerprints import Fingerprint
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.refusals import PREDECESSOR_FAILED, STILL_WRITING
+from quorate.cluster.values.task import Submitted
 from quorate.consensus import BindAnswer, ConsensusError, KeyService
 
 CONFIRM_S = 2.0  # a lost confirmation is harmless: the next submit of the value stores the record again
@@ -245,3 +247,31 @@ def store_confirmed(
     confirmations = [confirm_key(key) for key in records if key not in errors]
     wait(confirmations, min(CONFIRM_S, max(0.0, deadline - time.monotonic())))
     return errors
+
+
+def link_duplicates(
+    ledger: KeyService, records: Mapping[int, ToStore], answers: list[Submitted | None], timeout_s: float
+) -> None:
+    """Make the unused key of each duplicate lead to its original, and then cancel it, which wakes its dependents.
+
+    The caller may have given that key to dependents. `records` has the tasks by their positions in `answers`. If the
+    ledger fails, their answers ask for another submit.
+    """
+    links = {
+        index: duplicate_link(task.key, answer.key, task.until_ms, wall_clock_ms())
+        for index, task in records.items()
+        if (answer := answers[index]) and answer.was_bound and ledger.outcome(task.key) is None
+    }
+    if not links:
+        return
+    try:
+        store_links(ledger, list(links.values()), timeout_s)
+        ledger.cancel([records[index].key for index in links], timeout_s=timeout_s)
+    except (ConsensusError, TimeoutError) as error:
+        why = why_ledger_failed(ledger, error)
+        for index in links:
+            key = records[index].key
+            message = (
+                f"task {key} is a duplicate, but that was not recorded ({why}): submit it again under the same key"
+            )
+            answers[index] = Submitted(key=key, error=message, code="unavailable")

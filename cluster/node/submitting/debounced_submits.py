@@ -11,8 +11,6 @@ from typing import Any
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.node.members import features
-from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.bursts import BurstTable, Joined
 from quorate.cluster.node.submitting.confirmed_store import why_ledger_failed
 from quorate.cluster.node.submitting.debounced_store import (
@@ -28,7 +26,6 @@ from quorate.cluster.values.formats.delayed_record import encode_delayed
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.delay_tiers import tier_s
 from quorate.cluster.values.log.topics import delay_topic
-from quorate.cluster.values.refusals import DEBOUNCING_NEEDS_UPGRADE
 from quorate.cluster.values.task import Submitted
 from quorate.consensus import ConsensusError, KeyService
 
@@ -49,7 +46,6 @@ class DebouncedSubmits:
         ledger: KeyService,
         producer: TaskProducer,
         bursts: BurstTable,
-        others: OtherNodes,
         cancelling: Callable[[], Container[int]],
         rules: Callable[[], OperatorRules],
     ) -> None:
@@ -57,7 +53,6 @@ class DebouncedSubmits:
         self._ledger = ledger
         self._producer = producer
         self._bursts = bursts
-        self._others = others
         self._cancelling = cancelling
         self._rules = rules
         # By submit key, oldest first: the submit's join, and the name of the write that covers it.
@@ -66,10 +61,6 @@ class DebouncedSubmits:
 
     def store(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
         """Return an answer for each submit. `deadline` is a time on the monotonic clock."""
-        # After its first use, the table keeps older nodes from connecting.
-        if self._bursts.is_unused and (older := self._others.older_than(features.DEBOUNCING)):
-            error = f"{DEBOUNCING_NEEDS_UPGRADE}: upgrade or start {', '.join(older)}"
-            return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
         steps = store_debounced([self._continued(submit) for submit in submits], _now_ms, self._is_doomed)
         return run_steps(steps, lambda step: self._perform(step, max(0.1, deadline - time.monotonic())))
 

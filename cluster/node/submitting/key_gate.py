@@ -6,6 +6,8 @@ The package `recovery` opens the gate in steps while a node starts, and keeps ra
 from __future__ import annotations
 
 import threading
+import time
+from collections.abc import Collection
 
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.formats.envelope import KEY_MAX
@@ -43,6 +45,27 @@ class KeyGate:
         with self._raised:
             self._ceiling = max(self._ceiling, ceiling)
             self._raised.notify_all()
+
+    def await_keys(self, keys: Collection[int], high_water: int, timeout_s: float) -> float:
+        """Wait until a replica with this high-water mark can tell whether the keys were issued. Raises `Unavailable`.
+
+        Return the time that is left of `timeout_s`.
+        """
+        if self.is_confirmed.is_set() or (key := max(keys, default=0)) < high_water:
+            return timeout_s
+        deadline = time.monotonic() + timeout_s
+        if not self.is_confirmed.wait(timeout_s):
+            raise Unavailable(f"cannot tell whether key {key} was issued: {OWNERSHIP_UNCONFIRMED}")
+        return max(0.0, deadline - time.monotonic())
+
+    def await_takeover(self, timeout_s: float) -> None:
+        """Wait until no takeover of the topics can be pending, or raise `Unavailable`.
+
+        Call this before adding a voter. A restored cluster may take over only if the old owner record lists all of
+        its voters, so adding a voter too early would prevent the takeover.
+        """
+        if not self.is_confirmed.wait(timeout_s):
+            raise Unavailable("this cluster does not own its Kafka topics yet: try again when the node is ready")
 
     def await_ceiling_above(self, key: int, timeout_s: float) -> None:
         """Wait until a reserved key may be handed out. Raises `Unavailable`."""

@@ -17,30 +17,27 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.kafka.writing.producer import Producers
 from quorate.cluster.node.dependencies.links import answer_for_used_up_key
 from quorate.cluster.node.members import features
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.aliases import AliasRow
 from quorate.cluster.node.submitting.catch_up import BARRIER_S, HANDLER_UNSURE, CatchUp
-from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store
+from quorate.cluster.node.submitting.confirmed_store import ToStore, bind_and_store, link_duplicates
 from quorate.cluster.node.submitting.debounced_store import Debounced
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
-from quorate.cluster.node.submitting.duplicates import link_duplicates
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 from quorate.cluster.node.submitting.key_gate import OWNERSHIP_UNCONFIRMED, KeyGate
 from quorate.cluster.node.submitting.late_keys import record_late_keys
 from quorate.cluster.node.submitting.routes import Route, Routes
 from quorate.cluster.values.celery_revocations import may_gather_alias
-from quorate.cluster.values.dependencies import AFTER_NEEDS_UPGRADE
 from quorate.cluster.values.errors import RecordError, Unavailable
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.refusals import (
-    ALIAS_NEEDS_UPGRADE,
-    DEBOUNCING_NEEDS_UPGRADE,
     STILL_WRITING,
     encode_new_task,
     order_digest,
@@ -65,48 +62,37 @@ class Submits:
     Args:
         routes: Knows the handlers, and chooses each task's topic and queue.
         ledger: This node's access to the ledger.
-        producer: The producer for large calls, which batches records.
-        prompt_producer: The producer for small calls, which sends without lingering.
-        durable_producer: A producer that waits for all replicas.
+        producers: Write the records.
+        others: Knows the versions of the other nodes, and the handlers of the workers.
         gate: Says when tasks may be stored and keys issued. By default, they always may.
-        debounced: Stores the tasks that have a debounce key. Without it, they are refused.
-        aliases: Assigns aliases. Without it, tasks that have one are refused.
-        older_than, refresh_workers: See `OtherNodes`.
+        debounced: Stores the tasks that have a debounce key.
+        aliases: Assigns aliases.
+
+    Attributes:
+        keys: Issues and reserves task keys.
     """
 
     def __init__(
         self,
         routes: Routes,
         ledger: KeyService,
-        producer: TaskProducer,
-        prompt_producer: TaskProducer,
-        durable_producer: TaskProducer,
+        producers: Producers,
+        others: OtherNodes,
         *,
         gate: KeyGate | None = None,
         debounced: DebouncedSubmits | None = None,
         aliases: AliasKeeper | None = None,
-        older_than: Callable[[features.Release], Collection[str]] = lambda feature: (),
-        refresh_workers: Callable[[], None] = lambda: None,
     ) -> None:
+        self.routes = routes
         self._ledger = ledger
+        self._producers = producers
+        self._others = others
+        self._gate = gate or KeyGate.opened()
         self._debounced = debounced
         self._aliases = aliases
-        self._producer = producer
-        self._prompt_producer = prompt_producer
-        self._durable_producer = durable_producer
-        self._gate = gate or KeyGate.opened()
-        self._older_than = older_than
-        self._routes = routes
         self._known = routes.known
-        self._catch_up = CatchUp(ledger, self._gate, self._known, refresh_workers)
-        blocks = KeyBlocks(ledger, self._gate)
-        self.issue_keys = blocks.issue_keys
-        self.reserve = blocks.reserve
-        self.resolve_rename = self._known.resolve_rename
-        self.prepare_retry = routes.prepare_retry
-        self.backlog = routes.backlog
-        self.cluster_backlog = routes.cluster_backlog
-        self.update_backlog = routes.update_backlog
+        self._catch_up = CatchUp(ledger, self._gate, self._known, others)
+        self.keys = KeyBlocks(ledger, self._gate)
         self._lock = threading.Lock()  # for the counts
         # Submits with a `unique` value: "bound" counts new values, and "met" duplicates. "stored_again" counts the
         # duplicates that waited for a write to Kafka, because the first submit's write had not been confirmed.
@@ -135,19 +121,14 @@ class Submits:
         if isinstance(tasks, SimilarTasks) and self._share_one_verdict(tasks):
             return self._submit_similar(tasks, deadline)
         tasks = list(tasks)
-        routes = self._routes.of(tasks)
-        if any(task.after for task in tasks) and self._older_than(features.DEPENDENCIES):
-            too_early = Submitted(key=0, error=AFTER_NEEDS_UPGRADE, code="unavailable")
-            routes = [too_early if task.after else route for task, route in zip(tasks, routes, strict=True)]
-        has_aliases = any(task.alias for task in tasks)
-        if has_aliases and not (self._aliases and self._aliases.is_supported):
-            too_early = Submitted(key=0, error=ALIAS_NEEDS_UPGRADE, code="unavailable")
-            routes = [too_early if task.alias else route for task, route in zip(tasks, routes, strict=True)]
-        has_fingerprints = any(task.unique for task in tasks) and not self._older_than(features.UNIQUE_FINGERPRINTS)
+        routes = self.routes.of(tasks)
+        has_fingerprints = any(task.unique for task in tasks) and not self._others.older_than(
+            features.UNIQUE_FINGERPRINTS
+        )
         # One answer per task. Refused tasks have theirs already, and the others have None for now.
         answers = [self._refuse_task(task, route, is_behind) for task, route in zip(tasks, routes, strict=True)]
         keys_needed = sum(1 for task, refusal in zip(tasks, answers, strict=True) if refusal is None and not task.key)
-        new_keys = iter(self.issue_keys(keys_needed, max(0.0, deadline - time.monotonic())))
+        new_keys = iter(self.keys.issue_keys(keys_needed, max(0.0, deadline - time.monotonic())))
         now_ms = time.time() * 1000
         # Most tasks are written directly: `records` has their topic, key and value, and `indexes` their positions in
         # `tasks`. Those with `unique` or `order_key` are collected in `ledger_tasks` instead, by position.
@@ -170,7 +151,7 @@ class Submits:
                     envelope = encode_new_task(task, route.options, int(now_ms), 0, with_tenant=True)
                     debounced[index] = Debounced(replace(task, key=key), envelope, route.queue.lane)
                     continue
-                topic, [value], due_ms = self._routes.encode(task, [task.arguments], route, now_ms)
+                topic, [value], due_ms = self.routes.encode(task, [task.arguments], route, now_ms)
             except RecordError as error:
                 answers[index] = Submitted(key=key, error=str(error), code="too-large")
                 failed_orders.add(task.order_key)
@@ -196,7 +177,7 @@ class Submits:
             for index, stored in zip(debounced, self._store_debounced([*debounced.values()], deadline), strict=True):
                 answers[index] = stored
         answered = [answer for answer in answers if answer is not None]
-        if has_aliases:
+        if any(task.alias for task in tasks):
             answered = self._with_aliases(tasks, answered, now_ms, deadline)
         self._count_stored(tasks, answered)
         return self._known.with_warnings(tasks, answered)
@@ -256,7 +237,7 @@ class Submits:
     def _store(
         self, topics: Sequence[str], keys: Sequence[int], values: Sequence[bytes], deadline: float
     ) -> list[Submitted]:
-        producer = self._prompt_producer if len(keys) <= PROMPT_RECORDS_MAX else self._producer
+        producer = self._producers.prompt if len(keys) <= PROMPT_RECORDS_MAX else self._producers.bulk
         records = list(zip(topics, map(encode_key, keys), values, strict=True))
         reasons = producer.produce_many(records, timeout_s=max(0.1, deadline - time.monotonic()), names=keys)
         return [
@@ -291,12 +272,12 @@ class Submits:
 
     def _prepare(self, task: NewTask, arguments: Sequence[bytes]) -> tuple[str, list[bytes]] | Submitted:
         is_behind = self._catch_up.is_behind([task], BARRIER_S)
-        [route] = self._routes.of([task], len(arguments))
+        [route] = self.routes.of([task], len(arguments))
         if (refusal := self._refuse_task(task, route, is_behind)) is not None:
             return refusal
         assert isinstance(route, Route), "else it was refused"
         try:
-            return self._routes.encode(task, arguments, route, time.time() * 1000)[:2]
+            return self.routes.encode(task, arguments, route, time.time() * 1000)[:2]
         except RecordError as error:
             return Submitted(key=task.key, error=str(error), code="too-large")
 
@@ -306,7 +287,7 @@ class Submits:
         """Store the tasks with a unique value or an order key, and put each result at its index in `answers`."""
         timeout_s = max(0.1, deadline - time.monotonic())
         stored = bind_and_store(
-            self._ledger, self._durable_producer, list(records.values()), timeout_s=timeout_s, joins_writes=True
+            self._ledger, self._producers.durable, list(records.values()), timeout_s=timeout_s, joins_writes=True
         )
         for (index, request), result in zip(records.items(), stored, strict=True):
             if result.is_full:
@@ -322,8 +303,7 @@ class Submits:
             else:
                 answers[index] = Submitted(key=result.key, was_bound=result.was_bound)
         known = {index: request for index, request in records.items() if tasks[index].is_key_known and request.value}
-        # An older node would take a cancelled key for a finished dependency, and might start its dependents.
-        if known and not self._older_than(features.LINKED_DUPLICATES):
+        if known:
             link_duplicates(self._ledger, known, answers, max(0.1, deadline - time.monotonic()))
         unique_results = [
             result
@@ -343,12 +323,10 @@ class Submits:
         self._store_via_ledger(tasks, originals, answers, deadline)
 
     def _store_debounced(self, submits: Sequence[Debounced], deadline: float) -> list[Submitted]:
-        if self._debounced is None:
-            error = DEBOUNCING_NEEDS_UPGRADE
-        elif not self._gate.is_confirmed.wait(max(0.0, deadline - time.monotonic())):
-            error = f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}"
-        else:
+        assert self._debounced is not None
+        if self._gate.is_confirmed.wait(max(0.0, deadline - time.monotonic())):
             return self._debounced.store(submits, deadline)
+        error = f"cannot reserve keys for new tasks: {OWNERSHIP_UNCONFIRMED}"
         return [Submitted(key=submit.task.key, error=error, code="unavailable") for submit in submits]
 
     def _refuse_task(self, task: NewTask, route: Route | Submitted, is_behind: bool) -> Submitted | None:

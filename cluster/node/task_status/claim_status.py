@@ -5,10 +5,12 @@ The claim takes precedence over the nodes' reports, because a quorum agreed on i
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Mapping
 from dataclasses import replace
 
 from quorate.cluster.node.dependencies.links import Outcomes, original_of
-from quorate.cluster.values.task import TaskState, TaskStatus
+from quorate.cluster.values.task import TaskCounts, TaskState, TaskStatus
 from quorate.consensus import Claim, ClaimState, Outcome
 
 # Any other outcome is reported as `TaskState.DEAD`.
@@ -54,3 +56,18 @@ def claimed_status(status: TaskStatus, claim: Claim, *, is_open: bool, node: str
             return replace(updated, node=node or status.node or None)
         case _:
             return replace(updated, node=node or None, progress=None)
+
+
+def task_counts(ended: Mapping[Outcome, int], unfinished: int, states: Counter[TaskState]) -> TaskCounts:
+    """Return a client's counts. An unfinished task is waiting, unless `states` has it running, retrying or in doubt."""
+    in_doubt, retrying, running = states[TaskState.IN_DOUBT], states[TaskState.RETRYING], states[TaskState.RUNNING]
+    return TaskCounts(
+        done=ended[Outcome.DONE],
+        dead=ended[Outcome.DEAD] + ended[Outcome.ABANDONED],
+        cancelled=ended[Outcome.CANCELLED],
+        expired=ended[Outcome.EXPIRED],
+        in_doubt=in_doubt,
+        retrying=retrying,
+        running=running,
+        waiting=unfinished - in_doubt - retrying - running,
+    )

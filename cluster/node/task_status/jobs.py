@@ -14,8 +14,7 @@ from functools import lru_cache, partial
 from pyroaring import BitMap64
 
 from quorate.cluster.clocks import seconds_left
-from quorate.cluster.kafka.queries.open_dependents import dependents_in
-from quorate.cluster.kafka.queries.open_records import OpenRecords
+from quorate.cluster.kafka.queries.open_records import OpenRecords, dependents_in
 from quorate.cluster.node.dead_letters.dead import NOT_READ
 from quorate.cluster.node.dependencies import job_graph
 from quorate.cluster.node.dependencies.links import Keys
@@ -95,8 +94,8 @@ class Jobs:
         kafka, timeout_s = self._settings.kafka_access, min(KAFKA_TIMEOUT_S, seconds_left(deadline))
         attempts: dict[int, int] = {}
         with OpenRecords.of_cluster(kafka, self._settings.prefix, timeout_s, delayed=True) as records:
-            for topic, messages in records.batches(deadline):
-                for key, envelope in dependents_in(topic, messages):
+            for _, messages in records.batches(deadline):
+                for key, envelope in dependents_in(messages):
                     if envelope.after >= attempts.get(key, 0):
                         attempts[key], found[key] = envelope.after, job_graph.packed_dependencies(envelope)
                         if not is_wanted(found[key]):

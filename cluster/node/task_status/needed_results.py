@@ -32,7 +32,7 @@ BATCH_MAX = 100  # results that are in memory together; each can have a megabyte
 _log = logging.getLogger(__name__)
 
 
-class NeededResults:
+class NeededResults(WatchedThread):
     """The `needed-results` thread. `producer` must use `acks=all`."""
 
     def __init__(
@@ -51,13 +51,11 @@ class NeededResults:
         self._results = results
         self._jobs = jobs
         self._producer = producer
-        self._thread = WatchedThread("needed-results", self._run, failed, stop_s=STOP_S)
-        self.start = self._thread.start
-        self.stop = self._thread.stop
+        super().__init__("needed-results", self._run, failed, stop_s=STOP_S)
 
     def _run(self) -> None:
         due_at = 0.0
-        while not self._thread.stopping.wait(min(POLL_S, self._pause_s)):
+        while not self.stopping.wait(min(POLL_S, self._pause_s)):
             if (started_at := time.monotonic()) < due_at or self._ledger.leader() != self._node:
                 continue
             pause_s = self._pause_s
@@ -67,7 +65,7 @@ class NeededResults:
                 _log.warning("needed_results_not_renewed why=%s", error)
                 pause_s = 0.0
             except Exception:
-                if not self._thread.stopping.is_set():  # otherwise the node has closed the parts that the round uses
+                if not self.stopping.is_set():  # otherwise the node has closed the parts that the round uses
                     raise
             due_at = time.monotonic() + max(pause_s, PAUSE_PER_SEARCH * (time.monotonic() - started_at))
 
@@ -77,7 +75,7 @@ class NeededResults:
             return
         needed, is_complete = self._jobs.needed_keys(timeout_s=SEARCH_S)
         keys = iter(needed & aging)
-        while (batch := list(islice(keys, BATCH_MAX))) and not self._thread.stopping.is_set():
+        while (batch := list(islice(keys, BATCH_MAX))) and not self.stopping.is_set():
             found = self._results.find(batch)
             spans = {key: one.spans for key, one in found.items() if one.spans}
             fetched = self._results.fetch(spans, TIMEOUT_S) if spans else {}

@@ -32,7 +32,6 @@ ADVICE = {
     Cause.FAILING_WORKERS: "`quorate handlers list` and the node's log have the details",
     Cause.MEMORY: "add memory, or reduce --workers",
     Cause.PARENTS: "a task that is submitted with `after` waits without a worker or a limit",
-    Cause.UPGRADE: "finish the rolling upgrade",
     Cause.BUSY: "`quorate lanes` shows the backlog; add nodes or workers to reduce it",
 }
 

@@ -62,10 +62,10 @@ class StoredTasks:
         missing = {encode_key(key): key for key in wanted}
         with OpenRecords.of_cluster(self._kafka, self._prefix, seconds_left(deadline)) as stored:
             cursor = _likeliest_first(stored.spans, missing)
-            for (topic, _), messages, _ in stored.search.batches(cursor, deadline, is_strict=True):
+            for _, messages, _ in stored.search.batches(cursor, deadline, is_strict=True):
                 for message in messages:
                     key = missing.get(message.key() or b"")
-                    if key is not None and (task := _decode(topic, message.value() or b"")) is not None:
+                    if key is not None and (task := _decode(message.value() or b"")) is not None:
                         found[key] = task
                         if task.envelope.after >= wanted[key]:
                             del missing[encode_key(key)]
@@ -84,11 +84,11 @@ def _likeliest_first(spans: Step, keys: Collection[bytes]) -> Cursor:
     return Cursor(*({one: spans[one] for one in part} for part in (spans.keys() & expected, spans.keys() - expected)))
 
 
-def _decode(topic: str, value: bytes) -> StoredTask | None:
+def _decode(value: bytes) -> StoredTask | None:
     if is_checkpoint(value):
         return None
     try:
-        queue, envelope = decode_logged(topic, value)
+        queue, envelope = decode_logged(value)
         return StoredTask(queue, decode_envelope(envelope))
     except RecordError:
         return None

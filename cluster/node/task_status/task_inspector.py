@@ -35,7 +35,7 @@ from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.limit_commands import Change, Kind
 from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.queue_messages import Why
-from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
@@ -72,7 +72,7 @@ class TaskInspector:
         delays: Searches the delay topics.
         stored: Searches the task topic.
         history: Searches the finished runs.
-        submits: Has the latest count of the cluster's backlog.
+        routes: Has the latest count of the cluster's backlog.
         peers: Asks all nodes why they do not start a task.
         jobs: Searches for the tasks that wait for a task.
         deletions: Returns the deletions of unfinished tasks that may have included a task.
@@ -86,7 +86,7 @@ class TaskInspector:
         delays: DelayLookup,
         stored: StoredTasks,
         history: TaskHistory,
-        submits: Submits,
+        routes: Routes,
         peers: PeerQueries,
         jobs: Jobs,
         deletions: Callable[[int], Sequence[Deletion]],
@@ -97,7 +97,7 @@ class TaskInspector:
         self._delays = delays
         self._stored = stored
         self._history = history
-        self._submits = submits
+        self._routes = routes
         self._peers = peers
         self._jobs = jobs
         self._deletions = deletions
@@ -223,7 +223,7 @@ class TaskInspector:
         """Add the task's record, its lane and that lane's backlog."""
         lane = self._context.labels.lane_for(envelope.handler, envelope.kind).value
         facts = _with_envelope(facts, envelope, queue.priority)
-        return replace(facts, tenant=queue.tenant, lane=lane, backlog=self._submits.backlog(lane))
+        return replace(facts, tenant=queue.tenant, lane=lane, backlog=self._routes.backlog(lane))
 
     def _with_order(self, facts: TaskFacts, order: int, deadline: float) -> TaskFacts:
         """If the task waits for earlier tasks, add their number and the first one's status.

@@ -25,20 +25,24 @@ from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
+from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.node.submitting.late_keys import is_outcome_lost
-from quorate.cluster.node.task_status.claim_status import STATES, claimed_state, claimed_status, ended_status
-from quorate.cluster.node.task_status.counts import task_counts
+from quorate.cluster.node.task_status.claim_status import (
+    STATES,
+    claimed_state,
+    claimed_status,
+    ended_status,
+    task_counts,
+)
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.formats.dead_record import DeadRecord
-from quorate.cluster.values.formats.owner_record import LedgerLoss
+from quorate.cluster.values.formats.lost_result import NONE_RESULT
 from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
 from quorate.consensus import ClaimState, Outcome
-from quorate.executor import encode_value
 
 FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
 RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the ledger
-NONE_RESULT = encode_value(None)  # None is not stored in Kafka
 IN_FLIGHT_MAX = 100_000
 _NOTHING_FOUND = Found()
 _NO_RECORD = DeadRecord(reason="the reason is no longer stored", value=b"")
@@ -57,7 +61,7 @@ class NodeTasks:
         reports: The progress and output of this node's tasks.
         delays: Finds delayed tasks.
         waiters: The waits in progress.
-        loss: If the cluster lost its ledger and started a new one, returns what is known about the old one's tasks.
+        gate: Has the description of a lost ledger that the current one replaced, if any.
     """
 
     def __init__(
@@ -68,7 +72,7 @@ class NodeTasks:
         reports: TaskReports,
         delays: DelayLookup,
         waiters: FinishWaits,
-        loss: Callable[[], LedgerLoss | None],
+        gate: KeyGate,
     ) -> None:
         self._context = context
         self._sites = sites
@@ -76,7 +80,7 @@ class NodeTasks:
         self._reports = reports
         self._delays = delays
         self._waiters = waiters
-        self._loss = loss
+        self._gate = gate
 
     def status(self, keys: Sequence[int], *, with_result: bool, timeout_s: float) -> list[TaskStatus]:
         """Return each key's status. Results that are not in memory are read from Kafka together."""
@@ -135,7 +139,7 @@ class NodeTasks:
     def _find_results(self, keys: Sequence[int], deadline: float) -> dict[int, Found]:
         """Return the results of succeeded tasks. One that could not be read in time has no value and is not gone."""
         results = self._results.find(keys)
-        # Either these tasks returned None, or the reader has not reached their results yet.
+        # These tasks returned None, or their results are gone, or the reader has not reached their results yet.
         missing = [key for key, found in results.items() if found == _NOTHING_FOUND]
         if missing and self._results.has_read_all(_lag_s(deadline), min(missing)):
             for key, found in self._results.find(missing, has_read_all=True).items():
@@ -197,7 +201,7 @@ class NodeTasks:
         if key in cache.on_other_nodes:
             node, progress = cache.on_other_nodes[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)
-        if (loss := self._loss()) is not None and is_outcome_lost(self._context.ledger, loss, key):
+        if (loss := self._gate.loss) is not None and is_outcome_lost(self._context.ledger, loss, key):
             return TaskStatus(key=key, state=TaskState.UNKNOWN, error=OUTCOME_LOST)
         is_unknown = key not in self._context.ledger.reserved_keys()
         return TaskStatus(key=key, state=TaskState.UNKNOWN if is_unknown else TaskState.WAITING)

@@ -17,7 +17,7 @@ from contextlib import suppress
 from quorate.cluster.clocks import polling, wall_clock_ms
 from quorate.cluster.kafka.access.problems import Action
 from quorate.cluster.kafka.access.shared_consumer import SharedConsumer
-from quorate.cluster.kafka.queries.partition_bounds import BoundsReader, stamped_commits
+from quorate.cluster.kafka.queries.lag import BoundsReader, stamped_commits
 from quorate.cluster.kafka.queries.search import open_search
 from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.kafka.topics.deleted_offsets import DeletedOffsets
@@ -78,7 +78,7 @@ class DeletionAudit:
         self._unwritten: list[Deletion] = []
         self._read_up_to = 0  # in the owner topic
         self._identities = watch.identities
-        self._offsets = DeletedOffsets(self._tasks)
+        self._offsets = DeletedOffsets()
         self._due_at = math.inf
         self._lock = threading.Lock()
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 
 from pyroaring import BitMap64
 
-from quorate.cluster.kafka.queries.uncommitted_keys import uncommitted_keys
+from quorate.cluster.kafka.queries.open_records import uncommitted_keys
 from quorate.cluster.node.dead_letters.dead import CATCH_UP_S, NOT_READ
 from quorate.cluster.node.dependencies.links import Keys
 from quorate.cluster.node.dependencies.losses import Loss, LossSearch

@@ -14,7 +14,6 @@ import logging
 import time
 
 from quorate.cluster.atomic_files import replace_file
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.queries.record_keys import record_keys
 from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.node.dispatch.parked import blocked_keys
@@ -95,7 +94,7 @@ def remove_lost_tasks(kafka: KafkaAccess | str, prefix: str, ledger: KeyService,
     # A negative key stands for a submit that may not have reached Kafka yet.
     lost = {key: order for order, keys in orders.items() for key in keys if key > 0}
     claimed: set[int] = set()
-    topics = [tasks_topic(prefix), *delay_topics(prefix), *legacy_topics(prefix)]
+    topics = [tasks_topic(prefix), *delay_topics(prefix)]
     for _ in range(SEARCHES):
         keys = list(lost)
         lost = {key: lost[key] for key, is_executed in zip(keys, ledger.executed(keys), strict=True) if not is_executed}

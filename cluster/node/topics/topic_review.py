@@ -9,7 +9,6 @@ from __future__ import annotations
 import logging
 import time
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.access.access_check import connect, require_rights
 from quorate.cluster.kafka.access.problems import Action, KafkaProblems
 from quorate.cluster.kafka.topics.topic_admin import replication_factor_of
@@ -61,7 +60,7 @@ class TopicReview:
 
     def _review_settings(self) -> None:
         prefix, ttl_s = self._settings.prefix, self._settings.result_ttl_s
-        topics = [*all_topics(prefix), owner_topic(prefix), *legacy_topics(prefix)]
+        topics = [*all_topics(prefix), owner_topic(prefix)]
         admin, metadata = connect(self._kafka, REQUEST_TIMEOUT_S, topics)
         replicas = {name: replication_factor_of(one) for name, one in metadata.topics.items() if one.partitions}
         if fewer := [topic for topic, count in replicas.items() if count < self._replicas.get(topic, 0)]:

@@ -11,10 +11,8 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.access.access_check import LoginRefused
-from quorate.cluster.kafka.topics.topic_admin import repair_topics, set_size_limit
-from quorate.cluster.kafka.topics.topic_partitions import add_partitions
+from quorate.cluster.kafka.topics.topic_admin import add_partitions, repair_topics, set_size_limit
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
 from quorate.cluster.values.errors import SettingsError, Unavailable
 from quorate.cluster.values.log.topics import history_topic, keyed_topics, owner_topic, tasks_topic
@@ -61,5 +59,5 @@ def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:
 def _repair(settings: NodeSettings, *, dry_run: bool) -> None:
     """Apply the wanted settings to all topics."""
     kafka, prefix = settings.kafka_access, settings.prefix
-    others = [history_topic(prefix), owner_topic(prefix), *legacy_topics(prefix)]
+    others = [history_topic(prefix), owner_topic(prefix)]
     repair_topics(kafka, keyed_topics(prefix), if_present=others, acks=settings.acks, dry_run=dry_run)

@@ -91,6 +91,7 @@ class _AgentContext:
     cancels: CancelsTable
     orders: OrderTable
     permits: PermitsTable
+    result_floor: Callable[[], int]
     failed: Failed
 
 
@@ -108,7 +109,7 @@ class Agent:
         self.name, self.version, self.since_ms = hello.name, hello.version, wall_clock_ms()
         self.registration, self.manifest = attachment.registration, attachment.manifest
         self.handlers: Mapping[str, Handler] = attachment.manifest.handlers
-        self.is_broken = self._is_leaving = self._has_said_goodbye = False
+        self.is_broken = self.is_leaving = self._has_said_goodbye = False
         self._beats: deque[tuple[int, float]] = deque(maxlen=1)
         self.load = WorkerLoad(self.handlers, host.totals)
         self.inbox = FlowInbox()
@@ -132,6 +133,7 @@ class Agent:
             cancels=node.cancels,
             orders=node.orders,
             permits=node.permits,
+            result_floor=node.result_floor,
             failed=self._failed,
         )
         parts = host.scanner, host.producer, self.inbox, self.history
@@ -172,16 +174,16 @@ class Agent:
 
     @property
     def is_taking(self) -> bool:
-        return self.is_connected and not (self._is_leaving or self.flow.is_drained or self._is_silent)
+        return self.is_connected and not (self.is_leaving or self.flow.is_drained or self.is_silent)
 
     @property
-    def _is_silent(self) -> bool:
+    def is_silent(self) -> bool:
         beat_s = self._host.context.timings.lease_s / protocol.BEATS_PER_LEASE
         return time.monotonic() >= self.flow.heard_s + SILENT_BEATS * beat_s
 
     @property
     def is_cut_off(self) -> bool:
-        return self._host.contact.is_cut_off or self._is_silent or time.monotonic() >= self._ledger.leased_until_s
+        return self._host.contact.is_cut_off or self.is_silent or time.monotonic() >= self._ledger.leased_until_s
 
     @property
     def task_count(self) -> int:
@@ -233,8 +235,8 @@ class Agent:
 
     def _leave(self) -> None:
         """Give back the tasks that have not been sent to the worker, and take no more."""
-        if not self._is_leaving:
-            self._is_leaving = True
+        if not self.is_leaving:
+            self.is_leaving = True
             self.flow.stop_running()
 
     def _close_session(self) -> None:

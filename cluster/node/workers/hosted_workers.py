@@ -27,7 +27,7 @@ from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.ledger_calls import CALL_KEYS_MAX
 from quorate.cluster.node.limits.limit_commands import Kind
-from quorate.cluster.node.members import features, workers_table
+from quorate.cluster.node.members import workers_table
 from quorate.cluster.node.members.worker_catalog import WorkerCatalog
 from quorate.cluster.node.workers.adoption import plan_adoption
 from quorate.cluster.node.workers.agent import Agent, Attachment, Host
@@ -46,10 +46,6 @@ LAST_MARKS_S = 1.0  # how long a stopping node waits to record the outcomes that
 STOPPING = "the node is stopping"
 
 _log = logging.getLogger(__name__)
-
-
-class NodesTooOld(Exception):
-    """The first worker with a session would shut out nodes of an earlier version."""
 
 
 class HostedWorkers:
@@ -115,21 +111,16 @@ class HostedWorkers:
     # Attaching.
 
     def require_open(self) -> Host:
-        """Raise `Unavailable` or `NodesTooOld` unless a worker can attach now."""
-        context, host = self._context, self._host
+        """Raise `Unavailable` unless a worker can attach now."""
+        host = self._host
         if self._why_closed or host is None:
             raise Unavailable(self._why_closed)
         if host.contact.is_cut_off:
             raise Unavailable("the node cannot reach a quorum")
-        feature = features.WORKER_SESSIONS
-        if self.catalog.table.is_unused and (older := context.others.older_than(feature)):
-            if any(protocol < feature.protocol for protocol in context.ledger.peer_protocols().values()):
-                raise NodesTooOld(f"these nodes are older than version {feature.version}: {', '.join(older)}")
-            raise Unavailable(f"the version of these nodes is not known yet: {', '.join(older)}")
         return host
 
     def attach(self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held], to: Connection) -> Agent:
-        """Start the agent of a worker. Raises `Unavailable`, `NodesTooOld`, and `HandlerError` to reject the worker."""
+        """Start the agent of a worker. Raises `Unavailable`, and `HandlerError` to reject the worker."""
         host = self.require_open()
         for handler in manifest.handlers.values():
             handler.promises(default=Guarantee(self._context.settings.guarantee))

@@ -48,13 +48,13 @@ class WorkerLoad:
     """What one worker has reported about its `handlers`. One thread updates it, and the mappings are replaced whole.
 
     Attributes:
-        status: The latest status, whose `running` and `adjustments` are current.
+        status: The latest status, whose `running` and `adjustments` are current. It is empty until `has_reported`.
         measured: By handler, the number of finished runs and their mean run time.
         done, failed: The numbers of runs on this connection.
     """
 
     def __init__(self, handlers: Collection[str], totals: WorkerTotals) -> None:
-        self.status = WorkerStatus()
+        self.status, self.has_reported = WorkerStatus(), False
         self.measured: Mapping[str, tuple[int, float]] = {}
         self.labels: Mapping[tuple[str, str], Label] = {}
         self.done = self.failed = 0
@@ -71,6 +71,7 @@ class WorkerLoad:
             running={name: each for name, each in status.running.items() if name in self._handlers},
             adjustments={name: text for name, text in status.adjustments.items() if name in self._handlers},
         )
+        self.has_reported = True
         self._totals.add(own, status.lanes)
         self.done += sum(each.done for each in own.values())
         self.failed += sum(each.failed for each in own.values())

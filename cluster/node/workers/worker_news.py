@@ -9,7 +9,7 @@ from dataclasses import replace
 from quorate.cluster.node.load.backlog_counts import LaneLoad
 from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import NodeNews, WorkerNews
-from quorate.cluster.node.workers.agent import Agent
+from quorate.cluster.node.workers.agent import SILENT_BEATS, Agent
 from quorate.cluster.values.log.reasons import Reach, Reason, Waiting, deciding
 from quorate.cluster.values.views import WorkerState
 
@@ -41,12 +41,16 @@ def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
         runs={name: RunTotals(finished[name], round(ages_s[name], 3)) for name in {**running, **finished, **ages_s}},
         running=+running,
         index=replace(news.index, reasons=_reasons(news.index.reasons, taking)),
-        workers=[news_of(agent) for agent in agents],
+        workers=news_of(agents),
     )
 
 
-def news_of(agent: Agent) -> WorkerNews:
-    """Describe a connected worker."""
+def news_of(agents: Sequence[Agent]) -> list[WorkerNews]:
+    """Describe the connected workers. One that has not yet sent its first status is left out."""
+    return [_described(agent) for agent in agents if agent.is_connected and agent.load.has_reported]
+
+
+def _described(agent: Agent) -> WorkerNews:
     status, (state, why_not_ready) = agent.load.status, _state(agent)
     return WorkerNews(
         name=agent.name,
@@ -68,8 +72,10 @@ def _state(agent: Agent) -> tuple[WorkerState, str]:
     """Return a connected worker's state, and why it is not ready."""
     if agent.flow.is_drained:
         return WorkerState.DISABLED, "its handlers are disabled"
-    if not agent.is_taking:
+    if agent.is_leaving:
         return WorkerState.STOPPING, "it is stopping"
+    if agent.is_silent:
+        return WorkerState.NOT_READY, f"its host has missed its last {SILENT_BEATS} heartbeats"
     why = agent.load.status.why_not_ready
     return WorkerState.NOT_READY if why else WorkerState.READY, why
 

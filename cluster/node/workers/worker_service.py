@@ -18,7 +18,7 @@ import msgspec
 from quorate.cluster.node.members.workers_table import NAME_CHARACTERS_MAX
 from quorate.cluster.node.workers.agent import Agent
 from quorate.cluster.node.workers.connection import Connection
-from quorate.cluster.node.workers.hosted_workers import HostedWorkers, NodesTooOld
+from quorate.cluster.node.workers.hosted_workers import HostedWorkers
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.manifest import Manifest, decode_manifest
@@ -97,8 +97,6 @@ class _Call:
                     break
         except (_Rejected, HandlerError, msgspec.DecodeError) as error:
             self._code, why = grpc.StatusCode.INVALID_ARGUMENT, str(error)
-        except NodesTooOld as error:
-            self._code, why = grpc.StatusCode.UNIMPLEMENTED, str(error)
         except Unavailable as error:
             why = str(error)
         except grpc.RpcError:

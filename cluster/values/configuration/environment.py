@@ -19,10 +19,12 @@ SERVICE_LINK = re.compile(r"(.+?)_(SERVICE_HOST|SERVICE_PORT(_.+)?|PORT(_\d+_(TC
 
 
 def misspelling_warnings(names: Iterable[str]) -> list[str]:
-    """Return a warning for each name that is close to a known variable but is not one."""
+    """Return a warning for each name that is close to a known variable but is not one, or that was removed."""
     settings = [one.metadata.get("env", f"{PREFIX}{one.name.upper()}") for one in fields(NodeSettings)]
     known = {*settings, *(f"{PREFIX}{name}" for name in (*OTHER_VARIABLES, *WORKER_VARIABLES))}
     warnings, present = [], set(names)
+    if "QUORATE_CELERY_ALIAS" in present:
+        warnings.append("QUORATE_CELERY_ALIAS has no effect: follow the changelog's steps to the real Celery library")
     for name in sorted(present):
         if not name.startswith(PREFIX) or name in known or name.startswith((KAFKA, HTTP)):
             continue

@@ -47,7 +47,7 @@ class KafkaAccess:
 
     @classmethod
     def of(cls, kafka: KafkaAccess | str) -> KafkaAccess:
-        """Accept plain addresses too, which programs written for version 0.1 pass."""
+        """Accept plain addresses too, as for a local broker, which needs no properties."""
         return cls(kafka) if isinstance(kafka, str) else kafka
 
     @classmethod

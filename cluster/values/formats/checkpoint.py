@@ -18,11 +18,12 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
 import msgpack
+from msgspec.msgpack import Decoder
 from pyroaring import BitMap64
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.log_record import CHECKPOINT_MAGIC, decode_queue
-from quorate.cluster.values.formats.unpacking import unpack
+from quorate.cluster.values.formats.unpacking import decode_record
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, QueueId
 
 HEAD = CHECKPOINT_MAGIC + b"\x01"
@@ -63,6 +64,9 @@ class Piece(NamedTuple):
     data: bytes
 
 
+_PIECE = Decoder(Piece)
+
+
 class Pointer(NamedTuple):
     """Says that the pieces of the checkpoint with this ID and position are among the records in `[first, stop)`."""
 
@@ -94,10 +98,10 @@ def encode_checkpoint(checkpoint: Checkpoint, checkpoint_id: int) -> list[bytes]
 
 def decode_piece(value: bytes) -> Piece:
     """Decode one record of a checkpoint. Raises `RecordError` if it is damaged or has an unknown version."""
-    fields = unpack(value[len(HEAD) :], "the checkpoint record") if value.startswith(HEAD) else None
-    match fields:
-        case [int(checkpoint_id), int(number), int(total), bytes(data)] if 0 <= number < total:
-            return Piece(checkpoint_id, number, total, data)
+    if value.startswith(HEAD):
+        piece = decode_record(_PIECE, value[len(HEAD) :], "the checkpoint record")
+        if 0 <= piece.number < piece.total:
+            return piece
     raise RecordError("the record is not a checkpoint of a known version")
 
 

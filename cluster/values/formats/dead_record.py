@@ -14,7 +14,10 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import msgpack
+import msgspec
+from msgspec.msgpack import Decoder
 
+from quorate.cluster.values.formats.unpacking import DECODE_ERRORS
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.executor.internal_api import NAME_CHARS_MAX
 
@@ -69,8 +72,7 @@ class Verb(enum.StrEnum):
     DISCARD = "discard"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Settlement:
+class Settlement(msgspec.Struct, frozen=True, kw_only=True, rename={"verb": "settled"}):
     """A retry or discard. `place` is the dead record's "PARTITION:OFFSET", which identifies it even without a key."""
 
     verb: Verb
@@ -83,6 +85,21 @@ class Settlement:
         """Describe the settlement for display, for example "retried as 42 by alice"."""
         what = f"retried as {self.new_key}" if self.verb is Verb.RETRY else "discarded"
         return f"{what} by {self.who}"
+
+
+class _Details(msgspec.Struct, frozen=True):
+    attempts: Any = None  # `read_attempts` skips the invalid ones
+    topic: str = ""
+    classes: tuple[str, ...] = ()
+
+
+class _Stored(NamedTuple):
+    reason: str
+    value: bytes
+    details: _Details = _Details()
+
+
+_RECORD: Decoder[_Stored | Settlement] = Decoder(_Stored | Settlement)
 
 
 def encode_dead(
@@ -103,37 +120,20 @@ def _pack(reason: str, value: bytes, attempts: Sequence[Attempt], topic: str, cl
 
 
 def encode_settlement(settlement: Settlement) -> bytes:
-    fields = {
-        "settled": settlement.verb.value,
-        "place": settlement.place,
-        "who": settlement.who[:WHO_CHARACTERS_MAX],
-        "at_ms": settlement.at_ms,
-        "new_key": settlement.new_key,
-    }
-    return bytes(msgpack.packb(fields))
+    return msgspec.msgpack.encode(msgspec.structs.replace(settlement, who=settlement.who[:WHO_CHARACTERS_MAX]))
 
 
 def decode_dead(value: bytes) -> DeadRecord | Settlement:
     """Decode a record. Unreadable bytes are returned as a `DeadRecord` whose reason says so."""
     try:
-        fields = msgpack.unpackb(value)
-        match fields:
-            case {"settled": str(verb), "place": str(place), "who": str(who), "at_ms": int(at_ms), **rest}:
-                new_key: Any = rest.get("new_key", 0)
-                return Settlement(verb=Verb(verb), place=place, who=who, at_ms=at_ms, new_key=int(new_key))
-            case [reason, bytes(record)]:
-                return DeadRecord(reason=str(reason), value=record)
-            case [reason, bytes(record), dict(details)]:
-                return DeadRecord(
-                    reason=str(reason),
-                    value=record,
-                    attempts=read_attempts(details.get("attempts", ())),
-                    topic=str(details.get("topic", "")),
-                    classes=tuple(map(str, details.get("classes", ()))),
-                )
-    except Exception:  # msgpack raises several unrelated classes
-        pass
-    return DeadRecord(reason="the dead record cannot be read", value=value)
+        record = _RECORD.decode(value)
+    except DECODE_ERRORS:
+        return DeadRecord(reason="the dead record cannot be read", value=value)
+    if isinstance(record, Settlement):
+        return record
+    reason, original, details = record
+    attempts = read_attempts(details.attempts)
+    return DeadRecord(reason=reason, value=original, attempts=attempts, topic=details.topic, classes=details.classes)
 
 
 def read_attempts(rows: Any) -> tuple[Attempt, ...]:

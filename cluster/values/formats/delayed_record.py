@@ -12,10 +12,11 @@ import zlib
 from typing import NamedTuple
 
 import msgpack
+from msgspec.msgpack import Decoder
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import revision_of
-from quorate.cluster.values.formats.unpacking import unpack
+from quorate.cluster.values.formats.unpacking import decode_record
 from quorate.cluster.values.log.topics import DUE, PRIORITIES, QUEUES
 
 MAGIC = b"QD"
@@ -31,6 +32,9 @@ class Delayed(NamedTuple):
     due_ms: int
     queue: str
     value: bytes
+
+
+_DELAYED = Decoder(Delayed)
 
 
 def replacement_of(key: int, delayed: Delayed) -> str:
@@ -66,8 +70,7 @@ def decode_delayed(value: bytes | None) -> Delayed:
         raise RecordError(
             f"the delayed record has version {value[2]}, this node reads up to version {VERSION}: upgrade this node"
         )
-    fields = unpack(value[3:], "the delayed record")
-    match fields:
-        case [int() as due_ms, str() as queue, bytes() as envelope] if queue in PRIORITIES_BY_VERSION[value[2]]:
-            return Delayed(due_ms, queue, envelope)
-    raise RecordError("the delayed record has unexpected fields")
+    delayed = decode_record(_DELAYED, value[3:], "the delayed record")
+    if delayed.queue not in PRIORITIES_BY_VERSION[value[2]]:
+        raise RecordError("the delayed record has unexpected fields")
+    return delayed

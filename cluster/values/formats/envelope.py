@@ -20,14 +20,15 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cache
+from operator import itemgetter
 from typing import Any, NamedTuple
 
 import msgpack
 
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.separator import SEPARATOR
 from quorate.executor.internal_api import MARKER, join_zones, split_zones
 
 MAGIC = b"QT"
@@ -60,7 +61,7 @@ DEPENDENCIES = "dependencies"  # the options `after` and `run_if` of the submit 
 DOOMED = "doomed"  # why the task must be dead-lettered without a run
 TRACE = "trace"  # the `traceparent` of the span that submitted it
 ALIAS = "alias"  # the application's own ID for the task
-METADATA = "metadata"  # opaque bytes for libraries such as `quorate.celery`
+METADATA = "metadata"  # opaque bytes for libraries such as `quorate.django_tasks`
 # The time zone names of the datetimes in the arguments. In memory they are a prefix of `arguments`, which older nodes
 # cannot read. Encoding moves them into this option and decoding moves them back, so an `Envelope` never has it.
 ZONES = "zones"
@@ -70,10 +71,8 @@ METADATA_BYTES_MAX = 8192  # fits into a record beside the largest arguments
 RECORD_BYTES_MAX = 950_000  # under the broker's default message.max.bytes of 1 MiB with headers
 KIND_CHARACTERS_MAX = 100  # each kind is measured separately, so kinds must be names rather than data
 _HEAD_BYTES = len(HEAD)
+_head_of, _body_of = itemgetter(slice(_HEAD_BYTES)), itemgetter(slice(_HEAD_BYTES, None))
 _KEY = struct.Struct(">Q")
-_ARRAY_HEADER = struct.Struct(">BI")  # of a msgpack array: the type byte 0xDD and the length
-_PACKED_SEPARATOR = b"\xcf" + _KEY.pack(SEPARATOR)  # a random number, as a msgpack uint64
-_LEADING_ELEMENTS = tuple(enumerate([SEPARATOR, *HEAD]))  # see `decode_columns`
 _REVISION_NAME = REVISION.encode()
 KEY_MAX = 2**63 - 1
 _TRACEPARENT = re.compile(r"(?!ff)[0-9a-f]{2}-(?!0{32})[0-9a-f]{32}-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}")  # W3C format
@@ -291,28 +290,27 @@ def revision_of(value: bytes) -> int:
 
 
 def decode_columns(values: Sequence[bytes | None]) -> Columns | None:
-    """Decode many envelopes together, which takes half as long as calling `decode_envelope` on each.
+    """Decode many envelopes together, which is several times as fast as calling `decode_envelope` on each.
 
     Return None if any is a retry, has options or is invalid. The caller must then decode them individually.
     """
-    # Join the records into one msgpack array, with a separator before each, and unpack it in one call. The three bytes
-    # of a record's head parse as three small integers. Each record therefore yields five elements: the separator, those
-    # three integers, and the array of its fields. The first four must equal `_LEADING_ELEMENTS`.
-    count = len(values)
+    records: Sequence[Any] = values
     try:
-        joined = _PACKED_SEPARATOR.join([_ARRAY_HEADER.pack(0xDD, 5 * count), *values])  # type: ignore[list-item]
-        fields = msgpack.unpackb(joined, use_list=False)
-        handlers, kinds, arguments, afters, submitted_ms = zip(*fields[4::5], strict=True)
+        if set(map(_head_of, records)) != {HEAD}:
+            return None
+        rows = map(_plain_decoder(), map(_body_of, records))
+        handlers, kinds, arguments, afters, submitted_ms = zip(*rows, strict=True)
     except Exception:  # `decode_envelope` will identify the damaged record
         return None
-    if any(fields[at::5].count(value) != count for at, value in _LEADING_ELEMENTS):
-        return None  # a record has another version, or does not end where the next separator starts
-    if any(afters):
-        return None  # retries are decoded individually
-    for column, expected in ((handlers, str), (kinds, str), (arguments, bytes), (afters, int), (submitted_ms, int)):
-        if set(map(type, column)) != {expected}:
-            return None
-    return Columns(handlers, kinds, arguments, submitted_ms)
+    return None if any(afters) else Columns(handlers, kinds, arguments, submitted_ms)
+
+
+@cache
+def _plain_decoder() -> Callable[[bytes], tuple[str, str, bytes, int, int]]:
+    """Return the decoder for the fields of version 2."""
+    from msgspec.msgpack import Decoder  # clients import this module but never decode, and need not pay for the import
+
+    return Decoder(tuple[str, str, bytes, int, int]).decode
 
 
 def encode_key(key: int) -> bytes:

@@ -18,9 +18,10 @@ from operator import sub
 from typing import NamedTuple
 
 import msgpack
+from msgspec.msgpack import Decoder
 
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.unpacking import unpack
+from quorate.cluster.values.formats.unpacking import decode_record
 
 MAGIC = b"QH"
 VERSION = 1
@@ -30,7 +31,8 @@ RUNS_MAX = 20_000  # per block
 BLOCK_BYTES_MAX = 900_000  # below the broker's default message size limit
 WAIT_MS_MIN = -(2**40)  # clock skew can make the time from submit to end negative, but never this much
 COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # decompressed; no node writes more
-_INDEX_TYPES = (str, int, int, int, int, int, int)  # of the first fields of `HistoryBlock`
+_Index = tuple[str, int, int, int, int, int, int, tuple[str, ...], tuple[str, ...]]  # the fields of `HistoryBlock`
+_BLOCK = Decoder(tuple[_Index, bytes])
 LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
 
@@ -171,13 +173,8 @@ def decode_block(value: bytes) -> HistoryBlock:
         raise RecordError("the record is not a Quorate history record (magic bytes missing)")
     if value[2:3] != HEAD[2:]:
         raise RecordError(f"the record has history version {value[2:3].hex()}, this node reads version {VERSION}")
-    fields = unpack(value[3:], "a record of the history")
-    match fields:
-        case [[*index, list() as handlers, list() as states], bytes() as columns] if (
-            tuple(map(type, index)) == _INDEX_TYPES
-        ):
-            return HistoryBlock(*index, tuple(map(str, handlers)), tuple(map(str, states)), columns)  # type: ignore[call-arg]
-    raise RecordError("a record of the history has unexpected fields")
+    index, columns = decode_record(_BLOCK, value[3:], "a record of the history")
+    return HistoryBlock(*index, columns)
 
 
 def _differences(numbers: Sequence[int]) -> list[int]:

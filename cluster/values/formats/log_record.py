@@ -9,6 +9,7 @@ are not tasks.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from itertools import repeat
 from operator import itemgetter
@@ -16,7 +17,6 @@ from typing import Any, NamedTuple
 
 import msgpack
 
-from quorate.cluster.compat.legacy_topics import read_legacy
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
@@ -51,7 +51,7 @@ def header_of(queue: QueueId) -> bytes:
 
 
 def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
-    """Return the queue of a task that comes without a header, from a delay topic or a topic of an earlier version."""
+    """Return the queue of a task that comes without a header, such as one from a delay topic."""
     options, call = envelope.options, None
     # A `MISFIT` failure means that the arguments did not match the handler's signature on one node. The queue then
     # records their shape, so that the task can go to a node whose version of the handler accepts them.
@@ -93,29 +93,40 @@ def checkpoint_bytes(values: Iterable[bytes]) -> int:
     return sum(map(len, filter(is_checkpoint, values)))
 
 
-def decode_logged(topic: str, value: bytes) -> tuple[QueueId, bytes]:
-    """Return the queue and the envelope of a record from the task topic or a legacy topic. Raises `RecordError`."""
+def decode_logged(value: bytes) -> tuple[QueueId, bytes]:
+    """Return the queue and the envelope of a record from the task topic. Raises `RecordError`."""
     if value.startswith(MAGIC):
         size = _header_size(value)
         return _decode_header(value[:size]), value[size:]
-    lane, priority, value = read_legacy(topic, value) or (DEFAULT_LANE, "normal", value)
-    return queue_of(decode_envelope(value), priority, lane), value
+    return queue_of(decode_envelope(value), "normal", DEFAULT_LANE), value
 
 
-def group_records(
-    topic: str, offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]
-) -> list[RecordGroup]:
+def from_legacy_topic(topic: str, value: bytes) -> bytes:
+    """Convert a record of format 1 or 2. A damaged one is returned unchanged, and is dead-lettered when it is read.
+
+    Such a record is an envelope in a topic that names its lane and priority, or `[that topic, envelope]` if parked.
+    """
+    with suppress(RecordError):
+        match unpack(value, "the parked record") if topic.endswith(".parked") else [topic, value]:
+            case [str(origin), bytes(envelope)]:
+                rest, _, priority = origin.rpartition(".")
+                if (lane := rest.rpartition(".")[2]) in LANES and priority in QUEUES:
+                    return header_of(queue_of(decode_envelope(envelope), priority, lane)) + envelope
+    return value
+
+
+def group_records(offsets: Sequence[int], keys: Sequence[bytes], values: Sequence[bytes]) -> list[RecordGroup]:
     """Group a partition's consecutive records by queue. Checkpoints are omitted; other non-tasks are `UNREADABLE`."""
     # Fast path: all records have the same header, so it is decoded once and cut off each.
     if values and values[0].startswith(MAGIC):
         header = values[0][: _header_size(values[0])]
-        queue, _ = _decode_or_unreadable(topic, values[0])
+        queue, _ = _decode_or_unreadable(values[0])
         if queue != UNREADABLE and all(map(bytes.startswith, values, repeat(header))):
             return [RecordGroup(queue, offsets, keys, list(map(itemgetter(slice(len(header), None)), values)))]
     columns: dict[QueueId, tuple[list[int], list[bytes], list[bytes]]] = {}
     for offset, key, value in zip(offsets, keys, values, strict=True):
         if not value.startswith(CHECKPOINT_MAGIC):
-            queue, envelope = _decode_or_unreadable(topic, value)
+            queue, envelope = _decode_or_unreadable(value)
             group_offsets, group_keys, envelopes = columns.get(queue) or columns.setdefault(queue, ([], [], []))
             group_offsets.append(offset)
             group_keys.append(key)
@@ -123,9 +134,9 @@ def group_records(
     return [RecordGroup(queue, *group) for queue, group in columns.items()]
 
 
-def _decode_or_unreadable(topic: str, value: bytes) -> tuple[QueueId, bytes]:
+def _decode_or_unreadable(value: bytes) -> tuple[QueueId, bytes]:
     try:
-        decoded = decode_logged(topic, value)
+        decoded = decode_logged(value)
     except RecordError:
         return UNREADABLE, value
     return (UNREADABLE, value) if decoded[0].tenant == OVERFLOW else decoded

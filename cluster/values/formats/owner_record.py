@@ -18,12 +18,16 @@ Version 0.7 added `voters`, `ceiling` and `progress`, and version 0.8 the `due` 
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Iterable, Mapping, Sequence, Set
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Sequence, Set
+from typing import NamedTuple
 
 import msgpack
+from msgspec import Struct
+from msgspec.msgpack import Decoder
+from msgspec.structs import astuple
 
 from quorate.cluster.values.formats.ledger_progress import NO_PROGRESS, LedgerProgress
+from quorate.cluster.values.formats.unpacking import DECODE_ERRORS
 
 NOBODY = -1  # the `after` of the first record
 
@@ -75,6 +79,38 @@ class Owner(NamedTuple):
     progress: LedgerProgress = NO_PROGRESS
 
 
+class _Link(Struct):
+    """The fields that every version writes. They alone decide whether a record is valid."""
+
+    cluster: str
+    node: str
+    at_ms: int
+    after: int
+
+
+class _Loss(Struct, array_like=True):
+    """A `LedgerLoss`. Unlike a named tuple, it ignores the fields that a later version appends."""
+
+    at_ms: int
+    below: int
+    queued: tuple[int, ...]
+    due: tuple[int, ...] = ()
+
+
+class _Details(Struct):
+    """The other fields of a record, with the values for a version that did not write them."""
+
+    nodes: tuple[str, ...] = ()
+    host: str = ""
+    loss: _Loss | None = None
+    voters: tuple[str, ...] = ()
+    ceiling: int = 0
+    progress: tuple[int, ...] = ()  # a later version may append counters
+
+
+_LINK, _DETAILS = Decoder(_Link), Decoder(_Details)
+
+
 def encode_owner(
     cluster: str,
     node: str,
@@ -103,17 +139,15 @@ def owner_of(records: Iterable[tuple[int, bytes]]) -> Owner | None:
     first_offset, deleted_predecessors = None, set[int]()
     for offset, value in records:
         try:
-            fields = msgpack.unpackb(value)
-        except Exception:  # msgpack raises several unrelated classes
+            link = _LINK.decode(value)
+        except DECODE_ERRORS:
             continue
-        match fields:
-            case {"cluster": str(cluster), "node": str(node), "at_ms": int(at_ms), "after": int(after)}:
-                first_offset = offset if first_offset is None else first_offset
-                if after < first_offset and _continues_chain(after, deleted_predecessors):
-                    deleted_predecessors.add(after)
-                elif owner is None or after != owner.offset:
-                    continue
-                owner = _with_details(Owner(cluster, node, at_ms, offset), fields, owner)
+        first_offset = offset if first_offset is None else first_offset
+        if link.after < first_offset and _continues_chain(link.after, deleted_predecessors):
+            deleted_predecessors.add(link.after)
+        elif owner is None or link.after != owner.offset:
+            continue
+        owner = _inheriting(_read_owner(link, offset, value), owner)
     return owner
 
 
@@ -125,29 +159,34 @@ def _continues_chain(after: int, earlier: Set[int]) -> bool:
     return after not in earlier and (after == NOBODY or all(after > each for each in earlier))
 
 
-def _with_details(owner: Owner, fields: Mapping[str, Any], before: Owner | None) -> Owner:
-    """Add the record's optional fields to `owner`, and what it inherits from the previous owner, `before`."""
-    match fields:
-        case {"nodes": list(nodes), "host": str(host)}:
-            owner = owner._replace(nodes=tuple(map(str, nodes)), host=host)
-    match fields:
-        case {"voters": list(voters), "ceiling": int(ceiling), "progress": [int(), int(), int(), *_] as counters}:
-            progress = LedgerProgress(*counters[: len(NO_PROGRESS)])
-            owner = owner._replace(voters=tuple(map(str, voters)), ceiling=ceiling, progress=progress)
-    if before is not None:
-        is_takeover = before.cluster != owner.cluster
-        is_version_0_2 = not owner.nodes  # later versions always list their nodes
-        owner = owner._replace(
-            loss=None if is_takeover else before.loss,
-            ceiling=max(owner.ceiling, before.ceiling),
-            progress=owner.progress if is_takeover else owner.progress.merged(before.progress),
-            unique_since_ms=owner.at_ms if is_takeover and is_version_0_2 else before.unique_since_ms,
-        )
-    match fields:
-        case {"loss": [int(at_ms), int(below), list(), *_] as loss} if all(map(_is_bounds, loss[2:4])):
-            owner = owner._replace(loss=LedgerLoss(at_ms, below, *map(tuple, loss[2:4])))
-    return owner
+def _read_owner(link: _Link, offset: int, value: bytes) -> Owner:
+    try:
+        details = _DETAILS.decode(value)
+    except DECODE_ERRORS:
+        details = _Details()
+    return Owner(
+        link.cluster,
+        link.node,
+        link.at_ms,
+        offset,
+        nodes=details.nodes,
+        host=details.host,
+        loss=None if details.loss is None else LedgerLoss(*astuple(details.loss)),
+        voters=details.voters,
+        ceiling=details.ceiling,
+        progress=LedgerProgress(*details.progress[: len(NO_PROGRESS)]),
+    )
 
 
-def _is_bounds(value: object) -> bool:
-    return isinstance(value, list) and all(type(bound) is int for bound in value)
+def _inheriting(owner: Owner, before: Owner | None) -> Owner:
+    """Return `owner` with what it inherits from the previous owner, `before`."""
+    if before is None:
+        return owner
+    is_takeover = before.cluster != owner.cluster
+    is_version_0_2 = not owner.nodes  # later versions always list their nodes
+    return owner._replace(
+        loss=owner.loss or (None if is_takeover else before.loss),
+        ceiling=max(owner.ceiling, before.ceiling),
+        progress=owner.progress if is_takeover else owner.progress.merged(before.progress),
+        unique_since_ms=owner.at_ms if is_takeover and is_version_0_2 else before.unique_since_ms,
+    )

@@ -1,7 +1,7 @@
 """Kafka partition ownership, as the parts that read partitions see it.
 
 Nodes join no consumer group. Instead the ledger assigns partition *numbers*. The owner of number 3 reads partition 3 of
-the task topic, of every topic for delayed tasks, and of every task topic from earlier versions.
+the task topic and of every topic for delayed tasks.
 """
 
 from __future__ import annotations

@@ -40,7 +40,6 @@ class Cause(enum.Enum):
     TENANT_NAMED_LIMIT = "named-limit", "named-limit", Reach.TENANT
     PARENTS = "waiting-parents", "waiting-parents", Reach.NODE
     NAMED_LIMIT = "named-limit", "named-limit", Reach.NODE
-    UPGRADE = "upgrade", "upgrade", Reach.NODE
     ORDER = "order-key", "order", Reach.TASK
     AFTER = "after", "after", Reach.TASK
     CHECK = "check", "check", Reach.TASK

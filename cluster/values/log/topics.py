@@ -1,14 +1,12 @@
 """The names and partition counts of a cluster's Kafka topics, and the names of its groups, lanes and priorities.
 
-    <prefix>.tasks         tasks that are due
-    <prefix>.delay.15s     a *delay tier*, in which every record waits 15 s; there is one for each wait in `TIERS_S`
-    <prefix>.delay.near    delayed tasks that are almost due
-    <prefix>.dead          the dead-letter queue
-    <prefix>.results       the results of tasks
-    <prefix>.history       recently finished runs
-    <prefix>.cluster       the *owner topic*, which records the cluster that owns this prefix
-
-The *legacy topics*, which earlier versions used, are in `compat/legacy_topics.py`.
+<prefix>.tasks         tasks that are due
+<prefix>.delay.15s     a *delay tier*, in which every record waits 15 s; there is one for each wait in `TIERS_S`
+<prefix>.delay.near    delayed tasks that are almost due
+<prefix>.dead          the dead-letter queue
+<prefix>.results       the results of tasks
+<prefix>.history       recently finished runs
+<prefix>.cluster       the *owner topic*, which records the cluster that owns this prefix
 """
 
 from __future__ import annotations
@@ -32,13 +30,18 @@ DEFAULT_ASYNC_LANE = "io-short"
 
 
 def tasks_topic(prefix: str) -> str:
-    """Return the task topic. This is also the name of the consumer group for it and for the legacy topics."""
+    """Return the task topic. This is also the name of the consumer group for it."""
     return f"{prefix}.tasks"
 
 
 def lane_topic(prefix: str, lane: str, priority: str) -> str:
     """Return the form in which a dead-letter record names a task's lane and priority. It is a legacy topic's name."""
     return f"{prefix}.{lane}.{priority}"
+
+
+def legacy_topics(prefix: str) -> list[str]:
+    """Return the topics that hold the tasks in formats 1 and 2. `kafka/topics/legacy_topics.py` empties them."""
+    return [*(lane_topic(prefix, lane, priority) for lane in LANES for priority in QUEUES), f"{prefix}.parked"]
 
 
 def dead_topic(prefix: str) -> str:
@@ -114,12 +117,12 @@ def is_history_topic(topic: str) -> bool:
 
 
 def keyed_topics(prefix: str) -> list[str]:
-    """Return the topics whose record keys are task IDs, without legacy topics."""
+    """Return the topics whose record keys are task IDs."""
     return [tasks_topic(prefix), *delay_topics(prefix), dead_topic(prefix), results_topic(prefix)]
 
 
 def all_topics(prefix: str) -> list[str]:
-    """Return all topics except the owner topic and legacy topics."""
+    """Return all topics except the owner topic."""
     return [*keyed_topics(prefix), history_topic(prefix)]
 
 

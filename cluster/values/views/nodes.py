@@ -121,8 +121,7 @@ class NodeView:
         why_not_ready: Why the node is not ready. Empty if it is ready.
         ledger_lost_ms: When a lost ledger was replaced, in milliseconds since the Unix epoch, if that happened within
             the last week. Otherwise 0.
-        upgrade_waits_for: The old or absent nodes that hold up an upgrade to 0.3.0 or 0.4.0. Later versions name none.
-        problems: Its lasting problems with Kafka or its disk. Empty if it runs a version before 0.4.
+        problems: Its lasting problems with Kafka or its disk.
         start_errors: For each type of worker that it cannot start, the handler source and the error.
         disconnected_handlers: Those of its handlers whose remote workers have all left.
         workers: The workers that are connected to it. Their handlers and tasks are included in the node's own.
@@ -153,7 +152,6 @@ class NodeView:
     drain: str = ""
     why_not_ready: str = ""
     ledger_lost_ms: int = 0
-    upgrade_waits_for: tuple[str, ...] = ()
     problems: tuple[ProblemView, ...] = ()
     start_errors: tuple[str, ...] = ()
     disconnected_handlers: tuple[str, ...] = ()

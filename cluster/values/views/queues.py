@@ -23,7 +23,7 @@ class QueueView:
         reason: Why the waiting tasks do not start, as the nodes have recorded it: `"paused"`, `"no-worker"`,
             `"failing-workers"`, `"memory"`, `"no-quorum"`, `"concurrency-limit"`, `"rate-limit"`, `"tenant-limit"`,
             `"named-limit"`, `"order-key"`, `"after"`,
-            `"waiting-parents"`, `"batch"`, `"check"`, `"probation"`, `"outage"`, `"upgrade"` or `"busy"`.
+            `"waiting-parents"`, `"batch"`, `"check"`, `"probation"`, `"outage"` or `"busy"`.
             Empty if nothing holds them back.
         detail: The reason as a sentence for people. Its wording may change.
         work_s: The estimated total run time of the running tasks, and of the waiting tasks unless they are paused.
@@ -76,7 +76,7 @@ class UnfinishedView:
         arguments: The encoded arguments if they were requested, otherwise `None`. Also `None` for a running task
             whose arguments exceed 32 kB.
         metadata: Its `NewTask.metadata`, if the arguments were requested.
-        description: Its tenant and options, or `None` if a node before 0.5 has reported the task.
+        description: Its tenant and options.
     """
 
     key: int

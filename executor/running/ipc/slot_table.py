@@ -62,8 +62,10 @@ class SlotTable:
     def last_started(self, number: int) -> None:
         self._header[_LAST_STARTED] = number
 
-    def running(self, rows: int = SLOTS_MAX) -> list[tuple[int, float]]:
-        """Return `(number, start time)` for each running task in the first `rows` rows."""
+    def running(self, *, is_single: bool = False) -> list[tuple[int, float]]:
+        """Return `(number, start time)` for each running task. `is_single` is that of the worker's `Form`."""
+        # Such a worker uses only row 0, unless it runs a batch handler, whose tasks have a row each.
+        rows = 1 if is_single and not self.numbers[1] else SLOTS_MAX
         numbers, starts = self.numbers[:rows].tolist(), self.starts[:rows].tolist()
         return [row for row in zip(numbers, starts, strict=True) if row[0] and row[1]]
 

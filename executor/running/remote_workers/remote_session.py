@@ -24,8 +24,7 @@ SILENCE_S = 5.0
 # The time allowed for reconnecting. It is enough for a switch or proxy to restart; more would delay the tasks of a dead
 # machine.
 RETURN_S = 10.0
-# How long after a task's timeout the node stops waiting for it. The worker should enforce the timeout itself: a Python
-# worker kills the task 5 s after the timeout.
+# How long after a task's timeout the node stops waiting for it. The worker should enforce the timeout itself.
 GIVE_UP_S = 10.0
 
 

@@ -1,8 +1,7 @@
 """Converts between the gRPC messages that a node and a remote worker exchange (`workers.proto`) and Python values.
 
 In the protobuf names, *terms* are declared options (`HandlerTerms`, `RetryTerms`), and an *end* is the result of one
-run (`TaskEnd`). The `read_` functions convert from protobuf. `handler_terms`, `run_message` and `end_message` convert
-to it.
+run (`TaskEnd`). The `read_` functions convert from protobuf. `run_message` converts to it.
 
 Input from a worker is untrusted. Oversized values are truncated or rejected, and invalid ones raise `HandlerError` or
 fail only their own task. Results are converted to the messages of a local worker process (`runners/messages.py`).
@@ -16,7 +15,6 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
-from dataclasses import asdict
 
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.declaration import NAME_CHARS_MAX, Handler, parse_lane
@@ -36,7 +34,7 @@ from quorate.executor.running.ipc.result_row import ResultRow
 from quorate.executor.running.runners.messages import SampleRow
 from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX, encode_lost, encode_value
 from quorate.executor.values.encoding.time_zones import join_zones, split_zones
-from quorate.executor.values.task import Fault, Level, Outcome, Sample, Status, Task
+from quorate.executor.values.task import Fault, Level, Sample, Status, Task
 
 PROTOCOL = 1
 HANDLERS_MAX = 20_000
@@ -48,8 +46,6 @@ CLASS_CHARS_MAX = 200
 
 # The protocol's statuses have the same names as those of `Status`, but it reports an unknown handler as a failure.
 _STATUSES = {getattr(pb.TaskEnd, each.name): each.value for each in Status if each is not Status.UNKNOWN_HANDLER}
-_WIRE_STATUSES = {Status(value): number for number, value in _STATUSES.items()}
-_WIRE_STATUSES[Status.UNKNOWN_HANDLER] = pb.TaskEnd.FAILED
 
 
 # Handlers.
@@ -129,47 +125,6 @@ def _read_retry(terms: pb.RetryTerms) -> Retry:
         },
         never=tuple(rule.error for rule in terms.rules if not rule.max_attempts),
     )
-
-
-def handler_terms(handler: Handler) -> pb.HandlerTerms:
-    """Convert a declaration to the message that a Python worker sends."""
-    check, retry = handler.check, handler.retry or Retry(max_attempts=1)
-    never = [pb.RetryRule(error=str(each)) for each in retry.never]
-    return pb.HandlerTerms(
-        name=handler.name,
-        version=handler.version,
-        lane=handler.lane or "",
-        guarantee=handler.guarantee or "",
-        timeout_s=handler.timeout_s or 0.0,
-        max_running=handler.max_running or 0,
-        max_rate=handler.max_rate or 0.0,
-        finishes_when_cancelled=handler.finishes_when_cancelled,
-        parameters=handler.parameters,
-        module=handler.module,
-        on_dead=handler.on_dead,
-        returns_none=handler.returns_none,
-        limits=[pb.LimitTerms(**asdict(limit)) for limit in handler.limits],
-        check=None if check is None else _check_message(check),
-        retry=pb.RetryTerms(
-            max_attempts=retry.max_attempts,
-            base_s=retry.base_s,
-            cap_s=retry.cap_s,
-            rules=[_retry_rule(name, rule) for name, rule in retry.on.items()] + never,
-        ),
-    )
-
-
-def _check_message(check: CheckTerms) -> pb.CheckOfHandler:
-    return pb.CheckOfHandler(
-        when=check.when, is_fencing=check.is_fencing, settle_s=check.settle_s, timeout_s=check.timeout_s
-    )
-
-
-def _retry_rule(error: str, rule: Retry | None) -> pb.RetryRule:
-    """Convert a retry rule. A rule without `max_attempts` means that the error is never retried."""
-    if rule is None:
-        return pb.RetryRule(error=error)
-    return pb.RetryRule(error=error, max_attempts=rule.max_attempts, base_s=rule.base_s, cap_s=rule.cap_s)
 
 
 # Tasks to a worker.
@@ -293,40 +248,13 @@ def as_messages(rows: Sequence[ResultRow], recalled: Set[int]) -> list[Message]:
         if row.status == "done" and row.result is None and row.output is None:
             done.append(row.number)
             if row.sample is not None:
-                samples.append([row.number, *row.sample])
+                samples.append((row.number, *row.sample))
         elif row.status == "returned" and row.number in recalled:
             returned.append(row.number)
         else:
             others.append(row)
     messages: list[Message] = [["done", done, samples], ["ended", others], ["recalled", returned]]
     return [message for message in messages if message[1]]
-
-
-def end_message(number: int, outcome: Outcome) -> pb.TaskEnd:
-    """Convert an outcome from a Python worker's executor to its message."""
-    end = pb.TaskEnd(number=number, status=_WIRE_STATUSES[outcome.status])
-    if outcome.wall_s:
-        end.wall_s, end.cpu_s = outcome.wall_s, outcome.cpu_s
-    if outcome.result is not None:
-        end.result, end.zones = split_zones(outcome.result)
-    if outcome.error is not None:
-        end.error = outcome.error
-    if outcome.traceback is not None:
-        end.traceback = outcome.traceback
-    if outcome.output is not None:
-        end.output = outcome.output
-    if outcome.fault is not None:
-        end.error_classes.extend(outcome.fault.classes)
-        end.is_final = outcome.fault.is_final
-        if outcome.fault.after_s is not None:
-            end.retry_after_s = outcome.fault.after_s
-        if outcome.fault.next_arguments is not None:
-            end.next_arguments = outcome.fault.next_arguments
-        end.next_after = outcome.fault.next_after
-    if outcome.checked is not None:  # a check has an answer even if it failed
-        end.status = pb.TaskEnd.DONE
-        end.answer, end.why = outcome.checked.answer.value, outcome.checked.why
-    return end
 
 
 def timeouts_s(tasks: Sequence[Task], handlers: Mapping[str, Handler]) -> list[float | None]:

@@ -124,10 +124,7 @@ class RunnerProcess(Runner):
 
     def running(self) -> list[tuple[int, float]]:
         """Return the number and start time of each running task."""
-        # A process that runs one task at a time uses only row 0. Row 1 is in use if it runs a batch handler,
-        # whose tasks have a row each.
-        uses_one_row = self.form.is_single and not self.table.numbers[1]
-        return self.table.running(rows=1 if uses_one_row else len(self.table.numbers))
+        return self.table.running(is_single=self.form.is_single)
 
     def renice(self) -> None:
         """Renice every thread of the process, because Linux keeps the nice value per thread."""

@@ -171,20 +171,18 @@ async def _await_with_timeout(call: HandlerCall, function: Callable[[], Any], li
 
 
 def _timeout_error(call: HandlerCall, limit_s: float) -> TimeLimitExceeded:
-    return call.time_limit.error(
-        f"handler {call.handler!r} ran longer than its {call.time_limit.option} of {limit_s:g}"
-    )
+    return TimeLimitExceeded(f"handler {call.handler!r} ran longer than its timeout_s of {limit_s:g}")
 
 
 @contextmanager
 def _interrupted_after(limit_s: float | None, call: HandlerCall) -> Iterator[None]:
-    """Raise the handler's `TimeLimitExceeded` in the `with` block after `limit_s`."""
+    """Raise `TimeLimitExceeded` in the `with` block after `limit_s`."""
     if limit_s is None:
         yield
         return
     has_timer = hasattr(signal, "setitimer") and threading.current_thread() is threading.main_thread()
     try:
-        with (_timeout_by_signal if has_timer else _timeout_by_thread)(limit_s, call.time_limit.error):
+        with (_timeout_by_signal if has_timer else _timeout_by_thread)(limit_s):
             yield
     except TimeLimitExceeded as error:
         # The timers raise the exception without a message, so add one.
@@ -192,11 +190,11 @@ def _interrupted_after(limit_s: float | None, call: HandlerCall) -> Iterator[Non
 
 
 @contextmanager
-def _timeout_by_signal(limit_s: float, error: type[TimeLimitExceeded]) -> Iterator[None]:
+def _timeout_by_signal(limit_s: float) -> Iterator[None]:
     """Enforce the limit with SIGALRM, and afterward restore any previous timer, such as the test's own timeout."""
 
     def interrupt(number: int, frame: FrameType | None) -> None:
-        raise error
+        raise TimeLimitExceeded
 
     handler = signal.signal(signal.SIGALRM, interrupt)
     started_s = time.monotonic()
@@ -211,7 +209,7 @@ def _timeout_by_signal(limit_s: float, error: type[TimeLimitExceeded]) -> Iterat
 
 
 @contextmanager
-def _timeout_by_thread(limit_s: float, error: type[TimeLimitExceeded]) -> Iterator[None]:
+def _timeout_by_thread(limit_s: float) -> Iterator[None]:
     """Enforce the limit with a timer thread. The lock keeps it from raising after the block has ended."""
     thread, lock, is_running, has_fired = threading.get_ident(), threading.Lock(), True, False
 
@@ -220,7 +218,7 @@ def _timeout_by_thread(limit_s: float, error: type[TimeLimitExceeded]) -> Iterat
         with lock:
             if is_running:
                 has_fired = True
-                raise_in_thread(thread, error)
+                raise_in_thread(thread, TimeLimitExceeded)
 
     timer = threading.Timer(limit_s, fire)
     timer.daemon = True

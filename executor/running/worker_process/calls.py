@@ -114,7 +114,6 @@ class HandlerCall:
         self.is_async = registered.declaration.is_async
         self.function = running_to_end(registered.function, is_async=self.is_async)
         self.timeout_s = registered.declaration.timeout_s
-        self.time_limit = registered.time_limit
         self.retry = registered.declaration.retry
         self.batch = registered.declaration.batch
         self.around = around_hooks()
@@ -318,7 +317,7 @@ def describe_failure(
         # `MISFIT` makes the retry policy try again, because another version of the handler may accept the arguments.
         return Status.FAILED, mismatch, None, Fault(classes=(MISFIT,))
     if why is not None and issubclass(why, TimeLimitExceeded):
-        limit = "timeout_s" if call is None else f"{call.time_limit.option} of {call.timeout_s}"
+        limit = "timeout_s" if call is None else f"timeout_s of {call.timeout_s}"
         text = f"handler {name!r} ran longer than its {limit}"
         return Status.TIMED_OUT, text, _trace(error), None
     if why is not None:  # the node knows whether the cause was a shutdown
@@ -340,9 +339,7 @@ def _fault(error: BaseException, policy: Retry | None) -> Fault:
             names = (*(name for name in class_names(type(error)) if name not in names), *names)
         classes = tuple(map(utf8_safe, names[:CLASSES_MAX]))
         if isinstance(cause, RetryLater):
-            return Fault(
-                classes, float(cause.after_s), next_arguments=cause.next_arguments, next_after=cause._next_after
-            )
+            return Fault(classes, float(cause.after_s), next_arguments=cause.next_arguments)
         return Fault(classes)
     except BaseException:
         return Fault()

@@ -9,7 +9,10 @@ import importlib
 import os
 import sys
 import traceback
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from importlib.machinery import ModuleSpec, PathFinder
+from types import ModuleType
 from typing import assert_never
 
 from quorate.executor.errors import HandlerError, HandlerLoadError
@@ -18,7 +21,6 @@ from quorate.executor.handlers.hooks import load_hooks
 from quorate.executor.handlers.outer_decorators import RunnableHandlers
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name
 from quorate.executor.handlers.source import AUTHORIZATION_PREFIX, PATH, VARIABLE, Kind, Source
-from quorate.executor.running.worker_process.stale_bytecode import discard_stale_bytecode
 
 
 def load(source: Source) -> Mapping[str, RegisteredHandler]:
@@ -91,3 +93,25 @@ def reason(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__)
     where = f" (at {frames[-1].filename}:{frames[-1].lineno})" if frames else ""
     return f"{type(error).__name__}: {error}{where}"
+
+
+class _FreshPathFinder:
+    """Finds modules as `PathFinder` does, and deletes bytecode that predates its source by less than a second.
+
+    Python validates a `.pyc` file by the source's size and its modification time in whole seconds. After two saves of
+    equal size in one second, it would keep running the first one, in every new process, until the file changes again.
+    """
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
+        spec = PathFinder.find_spec(name, path, target)
+        if spec is not None and spec.origin and spec.cached:
+            with suppress(OSError):  # no bytecode yet, or a read-only installation
+                if 0 < os.stat(spec.origin).st_mtime_ns - os.stat(spec.cached).st_mtime_ns < 1_000_000_000:
+                    os.unlink(spec.cached)
+        return spec
+
+
+def discard_stale_bytecode() -> None:
+    """Make all later imports of this process check their bytecode."""
+    if PathFinder in sys.meta_path:
+        sys.meta_path.insert(sys.meta_path.index(PathFinder), _FreshPathFinder())

@@ -20,8 +20,10 @@ None of these classes touches a process. They append instructions, such as `Kill
 
 from __future__ import annotations
 
+import itertools
 import math
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Source
@@ -58,7 +60,6 @@ class PoolUpkeep:
         _handlers: The loaded handlers, by name.
         _log: Receives each decision and its reason.
         _out: Receives the instructions.
-        _next_runner: Returns the number for a new runner.
         _workers: How many long tasks may run concurrently in processes, unless `Limits.workers` overrides it.
         _cores: The number of CPU cores.
     """
@@ -69,7 +70,6 @@ class PoolUpkeep:
         handlers: Mapping[str, Handler],
         log: DecisionLog,
         out: list[Instruction],
-        next_runner: Callable[[], int],
         workers: int,
         cores: int,
     ) -> None:
@@ -77,14 +77,14 @@ class PoolUpkeep:
         self._handlers = handlers
         self._log = log
         self._out = out
-        self._next_runner = next_runner
+        self.next_runner: Callable[[], int] = partial(next, itertools.count(1))  # returns a new runner ID
         self._workers = workers
         self._cores = cores
         self.pools: Pools = {}
         self.pressure = Pressure()
         self.replacements = Replacements()
         self._limits = Limits()
-        self._staffing = Staffing(self._next_runner, self._log, self._out)
+        self._staffing = Staffing(self.next_runner, self._log, self._out)
         self._sizings: dict[Pool, Sizing] = {}  # for the pools of I/O-bound tasks
         self._process_pools: list[Pool] = []  # the `Form.PROCESS` pools, which share one limit on long tasks
         self._own_pools: list[Pool] = []  # of single handlers, including those that are draining

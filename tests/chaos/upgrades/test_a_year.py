@@ -31,7 +31,7 @@ WITHIN_S = 120.0
 class Year:
     def __init__(self, folder: Path, kafka: str, prefix: str) -> None:
         self._folder, self.kafka = folder, ["--kafka", kafka, "--prefix", prefix]
-        self._released = shared_release("0.1")
+        self._released = shared_release("0.7")
         self.tls, self._effects = folder / "tls", folder / "effects"
         self._effects.mkdir()
         commands.json_of("certs", "ca", "--dir", self.tls)
@@ -105,8 +105,8 @@ def year(tmp_path: Path, kafka: str, topic_prefix: str) -> Iterator[Year]:
 
 
 def test_a_cluster_lives_through_a_year(year: Year) -> None:
-    # January: one node of release 0.1
-    first = year.add("0.1")
+    # January: one node of the previous release
+    first = year.add("0.7")
     year.await_ready()
     year.submit_tasks()
 

@@ -1,20 +1,19 @@
-"""An upgrade from each release, rolling and with a rollback since 0.3: no submit fails, and each task runs once."""
+"""A rolling upgrade from the previous release, and a stopped one from 0.2: no submit fails, and each task runs once."""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
 
-from quorate import Client, Refused, Unavailable
-from quorate.cluster.compat.legacy_topics import PARKED_SUFFIX
-from quorate.cluster.kafka.queries.record_keys import has_had_records
+from quorate import Client, Refused
+from quorate.cluster.kafka.queries.record_keys import has_had_records, read_record_keys
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.values.log.topics import tasks_topic
 from tests.chaos.upgrades.versioned_node import VersionedNode, shared_release, start_command
-from tests.commands import Command
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -88,7 +87,7 @@ def assert_each_runs_once(client: Client, keys: list[int], effects: Path) -> Non
     assert {key: lines for key, lines in runs.items() if len(lines) > 1} == {}
 
 
-@pytest.mark.parametrize("release", ["0.4", "0.6", "0.7"])
+@pytest.mark.parametrize("release", ["0.7"])
 def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollback(
     release: str, members: list[VersionedNode], tmp_path: Path
 ) -> None:
@@ -105,8 +104,7 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
         frozen = client.options(tenant="frozen", unique_scope="report")
         paused = frozen.submit_many("at_least_once", [call] * 3).keys
         burst = client.options(debounce_key="open", delay_s=3600).submit("at_least_once", *call).key
-        has_dependents = release != "0.4"
-        dependents = [client.options(after=paused).submit("at_least_once", *call).key] if has_dependents else []
+        dependents = [client.options(after=paused).submit("at_least_once", *call).key]
         added = [once := client.options(unique="once").submit("at_least_once", *call).key]
         with steady_submits(client, effects) as keys:
             for member, version in [(first, "today"), (second, "today"), (last, "today"), (second, release)]:
@@ -118,8 +116,7 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
                     added.append(restarted.options(debounce_key="doc").submit("at_least_once", *call).key)
                     if member is not last:  # without an old node, a unique value would rule out the rollback
                         assert restarted.options(unique="once").submit("at_least_once", *call).key == once
-                    if has_dependents:
-                        added.append(restarted.options(after=added[-2:-1]).submit("at_least_once", *call).key)
+                    added.append(restarted.options(after=added[-2:-1]).submit("at_least_once", *call).key)
                     assert "at_least_once" in {queue.handler for queue in restarted.queues().queues}
                 client.wait([*added, *keys[-3:]], WITHIN_S)
         assert frozen.submit_many("at_least_once", [call] * 3).keys == paused
@@ -129,36 +126,10 @@ def test_limits_debouncing_and_dependents_work_throughout_an_upgrade_and_a_rollb
         assert_each_runs_once(client, [*keys, *added, *paused, *dependents, burst], effects)
 
 
-@pytest.mark.parametrize("release", ["0.6"])
-def test_a_worker_waits_until_the_last_node_is_upgraded(
-    release: str, members: list[VersionedNode], tmp_path: Path
-) -> None:
-    apis, log = ",".join(member.api for member in members), tmp_path / "worker.log"
-    for member in members:
-        member.start(release)
-    with Client(apis, timeout_s=WITHIN_S) as client:
-        await_ready(client, members)
-    for member in members[:2]:
-        member.stop()
-        member.start()
-    worker = Command("worker", "--api", apis, "--handlers", "tests.integration.remote_workers.held_handlers", log=log)
-    with closing(worker), Client(apis, timeout_s=WITHIN_S) as client, Client(members[0].api) as upgraded:
-        await_ready(client, members)
-        refusals = [f"{member.api}: the cluster has nodes that are older than version 0.7" for member in members]
-        eventually(lambda: all(each in log.read_text() for each in refusals), members)
-        assert upgraded.workers() == []
-
-        members[-1].stop()
-        members[-1].start()
-
-        eventually(lambda: any(each.ready for each in upgraded.workers()), members)
-        assert upgraded.submit("echo", 7).result(WITHIN_S) == 7
-
-
 def test_old_workers_serve_throughout_an_upgrade_and_are_then_replaced(kafka, topic_prefix, tmp_path):
     effects = tmp_path / "effects"
     effects.mkdir()
-    released, addresses = shared_release("0.6"), free_addresses(9)
+    released, addresses = shared_release("0.7"), free_addresses(9)
     peers, apis, ports = addresses[:3], addresses[3:6], addresses[6:]
     options = ["--peers", ",".join(peers), "--kafka", kafka, "--prefix", topic_prefix, "--workers-listen"]
     members = [VersionedNode(tmp_path / f"n{n}", released, peers[n], apis[n], [*options, ports[n]]) for n in range(3)]
@@ -177,9 +148,10 @@ def test_old_workers_serve_throughout_an_upgrade_and_are_then_replaced(kafka, to
             client.wait(list(keys), WITHIN_S)
 
         for member in members:
-            member.start("0.6")
+            member.start("0.7")
             running.callback(member.stop)
-        old_workers = [start_worker("0.6", f"old{n}", "--node", ",".join(ports[n:] + ports[:n])) for n in range(2)]
+        connections = [("--api", ",".join(apis)), ("--node", ",".join(ports))]
+        old_workers = [start_worker("0.7", f"old{n}", *connection) for n, connection in enumerate(connections)]
         await_ready(client, members)
         eventually(lambda: all(knows_the_handlers(api, tmp_path) for api in apis), members)
         with steady_submits(client, effects) as keys:
@@ -200,71 +172,65 @@ def test_old_workers_serve_throughout_an_upgrade_and_are_then_replaced(kafka, to
         assert_each_runs_once(client, keys, effects)
 
 
-@pytest.mark.parametrize("release", ["0.3"])
-def test_old_and_new_nodes_share_the_work_and_a_node_can_roll_back(
-    release: str, members: list[VersionedNode], tmp_path: Path
-) -> None:
-    effects = tmp_path / "effects"
-    effects.mkdir()
-    first, second, last = members
-    for member in members:
-        member.start(release)
-    with Client(",".join(member.api for member in members), timeout_s=WITHIN_S) as client:
-        await_ready(client, members)
-        with steady_submits(client, effects) as keys:
-            for member, version in [(first, "today"), (second, "today"), (last, "today"), (second, release)]:
-                member.stop()
-                member.start(version)
-                await_ready(client, members)
-                client.wait(keys[-3:], WITHIN_S)
-        # An old node refuses a debounced task instead of ignoring the option, and a new one waits for the old one.
-        for member in (second, first):
-            with (
-                Client(member.api, timeout_s=2) as one,
-                pytest.raises(Unavailable, match=r"all nodes run version 0\.4"),
-            ):
-                one.options(debounce_key="doc").submit("at_least_once", str(effects))
-        # Until the last node is upgraded, it alone runs the tasks under a tenant limit.
-        with Client(first.api, timeout_s=WITHIN_S) as upgraded:
-            with pytest.raises(Refused, match=r"needs version 0\.4 on every node"):
-                upgraded.pause("tenant:acme")
-            upgraded.set_limit("tenant:at_least_once", 1)
-        keys += client.options(tenant="acme").submit_many("at_least_once", [(str(effects),)] * 3).keys
-        client.wait(keys[-3:], WITHIN_S)
-        await_ready(client, members)
-        second.stop()
-        second.start()
-        keys += client.options(tenant="acme").submit_many("at_least_once", [(str(effects),)] * 3).keys
-        keys.append(client.options(debounce_key="doc").submit("at_least_once", str(effects)).key)
-        assert_each_runs_once(client, keys, effects)
-
-
-@pytest.mark.parametrize("release", ["0.1", "0.2"])
-def test_a_stopped_cluster_is_upgraded_with_its_backlog_and_then_refuses_old_nodes(
-    release: str, members: list[VersionedNode], kafka: str, topic_prefix: str, tmp_path: Path
-) -> None:
-    effects = tmp_path / "effects"
+def stop_with_backlog(client, members, kafka, prefix, effects):
+    """Run 0.2 until it has finished tasks, and paused ones in the legacy topics. Return the keys of both."""
     effects.mkdir()
     calls = [(str(effects),)] * 50
-    first, second, last = members
     for member in members:
-        member.start(release)
+        member.start("0.2")
+    await_ready(client, members)
+    finished = client.submit_many("at_least_once", calls).keys
+    client.wait(finished, WITHIN_S)
+    client.pause("handler:at_least_once")
+    backlog = client.submit_many("at_least_once", calls).keys
+    eventually(lambda: has_had_records(kafka, [f"{prefix}.parked"], timeout_s=WITHIN_S), members)
+    for member in members:
+        member.stop()
+    return [*finished, *backlog]
+
+
+@pytest.mark.parametrize("release", ["0.2"])
+def test_a_stopped_cluster_is_upgraded_with_its_backlog_and_refuses_a_node_that_was_left_out(
+    release, members, kafka, topic_prefix, tmp_path
+):
+    effects = tmp_path / "effects"
+    first, second, last = members
     with Client(",".join(member.api for member in members), timeout_s=WITHIN_S) as client:
-        await_ready(client, members)
-        client.pause("handler:exactly_once")
-        backlog = client.submit_many("exactly_once", calls).keys
-        eventually(lambda: has_had_records(kafka, [topic_prefix + PARKED_SUFFIX], timeout_s=WITHIN_S), members)
-        for member in members:
-            member.stop()
+        keys = stop_with_backlog(client, members, kafka, topic_prefix, effects)
         first.start()
         second.start()
         await_ready(client, [first, second])
-        client.resume("handler:exactly_once")
-        assert_each_runs_once(client, [*backlog, *client.submit_many("at_least_once", calls).keys], effects)
-        assert client.finish_upgrade() == []
+        client.resume("handler:at_least_once")
+        assert_each_runs_once(client, [*keys, client.submit("exactly_once", str(effects)).key], effects)
 
     last.start(release)
     try:
-        eventually(lambda: all(f"upgrade {last.listen}" in node.log() for node in (first, last)), members)
+        eventually(lambda: f"upgrade {last.listen}. To skip a release, stop the whole cluster" in first.log(), members)
     finally:
         last.kill()
+
+
+@pytest.mark.parametrize("release", ["0.2"])
+def test_the_legacy_topics_are_migrated_once_the_last_node_of_0_7_has_left(
+    release, members, kafka, topic_prefix, tmp_path
+):
+    effects = tmp_path / "effects"
+    with Client(",".join(member.api for member in members), timeout_s=WITHIN_S) as client:
+        keys = stop_with_backlog(client, members, kafka, topic_prefix, effects)
+        *upgraded, last = members
+        for member in members:
+            member.released = shared_release("0.7")
+            member.start("0.7")
+        await_ready(client, members)
+        for member in upgraded:
+            member.stop()
+            member.start()
+            await_ready(client, members)
+        eventually(lambda: all(f"run version 0.8: {last.listen}" in each.log() for each in upgraded), members)
+        assert not read_record_keys(kafka, [tasks_topic(topic_prefix)], timeout_s=WITHIN_S)
+
+        client.resume("handler:at_least_once")  # the old node runs the tasks of its own partitions
+        last.stop()
+        last.start()
+
+        assert_each_runs_once(client, keys, effects)

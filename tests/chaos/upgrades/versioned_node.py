@@ -19,6 +19,7 @@ from tests.waiting import until
 
 RELEASED = Path(__file__).parents[2] / "released"
 ROOT = Path(__file__).parents[3]
+HANDLERS = Path(__file__).parent / "handlers"
 STOP_S = 60.0
 
 
@@ -44,13 +45,13 @@ def shared_release(release: str) -> Path:
     return folder
 
 
-def start_command(version, released, words, log, handlers=RELEASED / "programs"):
+def start_command(version, released, words, log, handlers=HANDLERS):
     """Start a `quorate` command of today's code, or of the release whose source is in `released`."""
     path = ROOT if version == "today" else released
     env = os.environ | {"PYTHONPATH": f"{path}{os.pathsep}{handlers}"}
     if version == "today":
         return Command(*words, log=log, cwd=path, env=env)
-    command = [sys.executable, "-m", "cluster.cli.main" if version == "0.1" else "quorate.cluster.cli.main"]
+    command = [sys.executable, "-m", "quorate.cluster.cli.main"]
     with log.open("ab") as output:
         return subprocess.Popen([*command, *words], cwd=path, env=env, stdout=output, stderr=output)
 
@@ -58,23 +59,17 @@ def start_command(version, released, words, log, handlers=RELEASED / "programs")
 class VersionedNode:
     """One node. `released` comes from `shared_release`, and `options` are added to its `quorate node` command.
 
-    It loads the handlers of `released/programs/rolling.py`, unless `options` names a module in the folder `handlers`.
+    It loads the handlers of `handlers/rolling.py`, unless `options` names a module in the folder `handlers`.
     With `--workers-listen` among the options, it has no handlers.
     """
 
     def __init__(
-        self,
-        folder: Path,
-        released: Path,
-        listen: str,
-        api: str,
-        options: Sequence[str],
-        handlers: Path = RELEASED / "programs",
+        self, folder: Path, released: Path, listen: str, api: str, options: Sequence[str], handlers: Path = HANDLERS
     ) -> None:
         self._handlers = handlers
         self.name, self.listen, self.api = folder.name, listen, api
         self.data_dir, self._log = folder, folder.with_suffix(".log")
-        self._released = released
+        self.released = released
         self._arguments = ["node", "--name", self.name, "--listen", listen, "--api", api, "--data-dir", str(folder)]
         if "--workers-listen" not in options:
             self._arguments += ["--handlers", "rolling", "--workers", "1"]
@@ -88,7 +83,7 @@ class VersionedNode:
 
     def start(self, version: str = "today", options: Sequence[str] = ()) -> None:
         words = [*self._arguments, *options, *(self.todays_options if version == "today" else ())]
-        self._process = start_command(version, self._released, words, self._log, self._handlers)
+        self._process = start_command(version, self.released, words, self._log, self._handlers)
 
     def refusal(self) -> str:
         """Start the node, and return the error with which it exits."""

@@ -11,7 +11,7 @@ from tests.contracts.runners import case, endings, http_troubles, interruptions,
 from tests.contracts.runners.compiled import c_source, java_source
 from tests.contracts.runners.harness import RunnerHarness
 from tests.contracts.runners.http_runner import HTTP, http_service
-from tests.contracts.runners.remote import go_worker, java_worker, python_worker, remote
+from tests.contracts.runners.remote import go_worker, java_worker, remote
 from tests.contracts.runners.runner import Runner
 
 # Their import declares the cases, in the order of the table
@@ -95,7 +95,6 @@ RUNNERS = {
                 "progress": "The service sends a single response, so it cannot report progress.",
             },
         ),
-        Runner(name="remote Python", start=remote(python_worker), excused={"late_answer": KILLED}),
         Runner(name="remote Java", start=remote(java_worker), is_slow=True),
         Runner(name="remote Go", start=remote(go_worker), is_slow=True),
     )

@@ -1,4 +1,4 @@
-"""Runners that come by themselves: workers in Python, Java and Go, each a program of its own that connects to the harness's executor.
+"""Runners that come by themselves: workers in Java and Go, each a program of its own that connects to the harness's executor.
 
 A worker that dies is started again, as whatever looks after services does.
 """
@@ -9,7 +9,6 @@ import functools
 import os
 import shutil
 import subprocess
-import sys
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -109,22 +108,6 @@ def kept_alive(
         if running:
             running[-1].kill()
         thread.join()
-
-
-def python_worker() -> Command:
-    module = "tests.contracts.runners.sync_handlers"
-    return (
-        sys.executable,
-        "-m",
-        "quorate.cluster.cli.main",
-        "worker",
-        "--node",
-        "NODE",
-        "--handlers",
-        module,
-        "--slots",
-        SLOTS,
-    )
 
 
 GO_FOLDER = functools.cache(partial(tempfile.mkdtemp, prefix="quorate-go-"))

@@ -187,11 +187,9 @@ def declare(suffix, **options):
     async def coroutine(body, folder, context):
         return await run_async(body, folder, context)
 
-    if "NO_BATCHES" not in os.environ:  # a remote worker refuses them
-
-        @handler(name=f"batch{suffix}", batch=Batch(size=4, wait_s=0.0), **options)
-        def batch(calls):
-            return [run(*call.args, call.context) for call in calls]
+    @handler(name=f"batch{suffix}", batch=Batch(size=4, wait_s=0.0), **options)
+    def batch(calls):
+        return [run(*call.args, call.context) for call in calls]
 
 
 declare("")

@@ -1,4 +1,4 @@
-"""Every rule of `docs/use/runs.md` against every form of handler, in a node's executor and in a remote Python worker."""
+"""Every rule of `docs/use/runs.md` against every form of handler."""
 
 import threading
 from contextlib import contextmanager
@@ -7,7 +7,6 @@ from typing import NamedTuple
 import pytest
 
 from quorate.executor import Level, Status, Task, decode_value, encode_arguments
-from quorate.executor.rpc import RemoteWorker
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness, is_alive
 from tests.timing import first_undisturbed
 from tests.waiting import until, until_exists
@@ -16,52 +15,38 @@ pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = ["tests.contracts.runs.handlers"]
 FORMS = ("plain", "threaded", "async", "batch")
-CELLS = [(place, form) for place in ("node", "remote") for form in FORMS if (place, form) != ("remote", "batch")]
 GRACE_S = 6.0
 
 
 class Site(NamedTuple):
     harness: ExecutorHarness
     form: str
-    worker: RemoteWorker | None
 
     def start(self, body, folder):
         seq = self.harness.offer(self.form, body, str(folder))
         until_exists(folder / "waiting")
         return seq
 
-    def stop(self, grace_s):
-        """Shut down the process that runs the handlers."""
-        (self.worker or self.harness.executor).stop(grace_s)
-
 
 @contextmanager
-def started(place, form):
-    harness, worker = ExecutorHarness(HANDLERS if place == "node" else ()), None
+def started(form):
+    harness = ExecutorHarness(HANDLERS)
     try:
-        if place == "remote":
-            worker = RemoteWorker(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", HANDLERS, slots=2)
-            with pytest.MonkeyPatch.context() as patch:
-                patch.setenv("NO_BATCHES", "1")
-                worker.start()
-            until(lambda: form in harness.executor.handlers, "the worker did not connect")
-        yield Site(harness, form, worker)
+        yield Site(harness, form)
     finally:
-        if worker is not None:
-            worker.stop(0.0)
         harness.executor.stop(0.0)
 
 
-@pytest.fixture(scope="module", params=CELLS, ids="-".join)
+@pytest.fixture(scope="module", params=FORMS)
 def site(request):
-    with started(*request.param) as site:
+    with started(request.param) as site:
         yield site
 
 
-@pytest.fixture(params=CELLS, ids="-".join)
+@pytest.fixture(params=FORMS)
 def own_site(request):
     """A site that the test may shut down."""
-    with started(*request.param) as site:
+    with started(request.param) as site:
         yield site
 
 
@@ -147,7 +132,7 @@ def test_a_run_sees_a_shutdown_coming_and_the_exit_waits_for_background_threads(
     harness = own_site.harness
     assert harness.run(own_site.form, "background", str(tmp_path)).status is Status.DONE
     seq = own_site.start("notice_stop", tmp_path)
-    stopping = threading.Thread(target=own_site.stop, args=(2 * WAIT_S,))
+    stopping = threading.Thread(target=harness.executor.stop, args=(2 * WAIT_S,))
     stopping.start()
     assert decode_value(harness.outcome(seq).result) == "noticed"
     threading.Timer(1.0, (tmp_path / "go").touch).start()
@@ -156,21 +141,21 @@ def test_a_run_sees_a_shutdown_coming_and_the_exit_waits_for_background_threads(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("stops", ["its process", "the node"])
-def test_a_shutdown_interrupts_a_run_without_using_an_attempt(own_site, tmp_path, stops):
-    seq = own_site.start("clean_up" if stops == "its process" else "postpone", tmp_path)
-    (own_site.stop if stops == "its process" else own_site.harness.executor.stop)(GRACE_S)
+@pytest.mark.parametrize("body", ["clean_up", "postpone"])
+def test_a_shutdown_interrupts_a_run_without_using_an_attempt(own_site, tmp_path, body):
+    seq = own_site.start(body, tmp_path)
+    own_site.harness.executor.stop(GRACE_S)
     outcome = own_site.harness.outcome(seq)
     expected = "CancelledError" if own_site.form == "async" else "ShutdownInterrupt"
     assert (tmp_path / "interrupted").read_text() == expected
-    if stops == "its process":
+    if body == "clean_up":
         assert (outcome.status, "was interrupted" in outcome.error) == (Status.LOST, True)
     else:
         assert (outcome.status, outcome.fault.after_s) == (Status.FAILED, 7)
 
 
 def test_hung_threads_leave_room_for_a_name_lookup(tmp_path):
-    with started("node", "async") as site:
+    with started("async") as site:
         site.harness.offer("hang_in_threads", str(tmp_path), 40)  # asyncio's own pool has at most 32 threads
         until_exists(tmp_path / "started")
         assert site.harness.value("resolve")

@@ -154,8 +154,8 @@ def test_an_exported_commit_runs_a_turn_of_every_workload(tmp_path, kafka):
 
 
 @pytest.mark.timeout(120)
-def test_the_oldest_comparable_release_runs_a_turn_with_todays_benchmarks(tmp_path, kafka):
-    tree = unpack_release("0.3", tmp_path / "tree")
+def test_the_previous_release_runs_a_turn_with_todays_benchmarks(tmp_path, kafka):
+    tree = unpack_release("0.7", tmp_path / "tree")
     shutil.copytree(versus.ROOT / "bench", tree / "bench")
     with versus.side(tree, tmp_path / "cluster", kafka, nodes=1) as turn:
         assert turn("round_trip") > 0

@@ -106,7 +106,6 @@ def main(words: Sequence[str]) -> None:
 
     import quorate
     from quorate import AsyncClient, Client, Context, NodeSettings, TaskState, checks, handler, testing
-    from quorate.celery import Celery
     from quorate.cluster.cli import entry
     from quorate.cluster.cli.main import app
     from quorate.cluster.testing.memory_cluster import MemoryCluster
@@ -138,7 +137,6 @@ def main(words: Sequence[str]) -> None:
         client.schedules.add("daily", "double", [1], cron="@daily", zone="Europe/Berlin")
         memory.advance(86_400)
         assert len(memory.submitted) == 4
-        assert Celery("shop").task(soft_time_limit=5.0)(lambda: 7).delay().get() == 7
 
         async def session() -> object:
             async with AsyncClient() as awaited:

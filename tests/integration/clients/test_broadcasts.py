@@ -14,7 +14,6 @@ import pytest
 from quorate import Refused, Unavailable
 from quorate.cluster.client.broadcasts import Broadcasts, Listener
 from quorate.cluster.local.free_ports import free_ports
-from quorate.cluster.server.api_server import ApiServer
 from quorate.cluster.values.broadcasts import DATA_BYTES_MAX, Broadcast
 from tests.clusters import Cluster, Clusters
 from tests.waiting import until
@@ -144,20 +143,6 @@ def test_a_forked_child_or_a_greenlet_can_publish(cluster: Cluster, program: str
     assert done.stdout == "from the child\n", done.stderr
 
 
-def test_nodes_without_broadcasts_drop_them_and_absent_nodes_are_reported() -> None:
-    old, absent = (f"127.0.0.1:{port}" for port in free_ports(2))
-    server = ApiServer(object(), old)  # type: ignore[arg-type]
-    server.start()
-    try:
-        connection = Broadcasts(f"{old},{absent}")
-        assert subscribed(connection, "news").receive(0) == []
-        assert connection.publish([Broadcast("news", "", b"")]) == frozenset()
-    finally:
-        server.stop(0)
-    with pytest.raises(Unavailable):
-        connection.publish([])
-
-
 @pytest.mark.parametrize("how", [signal.SIGKILL, signal.SIGTERM, signal.SIGSTOP], ids=lambda how: how.name)
 def test_a_client_and_its_listeners_move_when_their_node_fails(clusters: Clusters, how: signal.Signals) -> None:
     cluster = clusters.start(3)
@@ -179,3 +164,9 @@ def test_a_client_and_its_listeners_move_when_their_node_fails(clusters: Cluster
         assert receiving.result()[0].data == b"ping"
     connection.publish([Broadcast("replies", "", b"pong")])
     assert idle.receive(WITHIN_S) == [Broadcast("replies", "", b"pong")]
+
+
+def test_absent_nodes_are_reported() -> None:
+    connection = Broadcasts(",".join(f"127.0.0.1:{port}" for port in free_ports(2)))
+    with pytest.raises(Unavailable, match="no node accepts broadcasts"):
+        connection.publish([])

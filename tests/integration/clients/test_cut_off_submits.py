@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.kafka.writing.producer import Producers, TaskProducer
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.limits.operator_rules import NO_RULES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
@@ -36,9 +37,8 @@ def test_submits_without_a_quorum_fail_as_unavailable_within_the_timeout(
         submits = Submits(
             Routes(topic_prefix, known, lane_for=lambda handler, kind: "cpu-short", max_backlog_s=lambda: 1e9),
             keys,
-            producer,
-            producer,
-            producer,
+            Producers(producer, producer, producer),
+            OtherNodes(keys),
         )
         # When tasks arrive with keys that other nodes reserved, or without keys
         tasks = [replace(new_task("add", [1]), key=key) for key in range(1, 101)]

@@ -17,9 +17,8 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.rpc import connections
 from quorate.cluster.server import api_server
 from quorate.cluster.values.task import TaskState, TaskStatus
-from quorate.executor.rpc import RemoteWorker, node_choice
 from quorate.executor.running.remote_workers.grpc_options import PING_EVERY_MS
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness
+from tests.integration.remote_workers.session_worker import session_worker
 from tests.waiting import until
 
 pytestmark = [pytest.mark.timeout(90), pytest.mark.slow]
@@ -127,19 +126,12 @@ def test_a_slow_handshake_succeeds(nat: Nat) -> None:
         assert client.status(1).state is TaskState.DONE
 
 
-def test_a_remote_worker_replaces_a_dropped_connection(monkeypatch: pytest.MonkeyPatch) -> None:
-    speed_up(monkeypatch, node_choice, "CLIENT_OPTIONS", INTERVALS + TIMEOUTS)
-    harness = ExecutorHarness(())
-    try:
-        with (
-            nat_before(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0', return_s=60)}") as nat,
-            RemoteWorker(nat.address, ["tests.contracts.runners.sync_handlers"], slots=1),
-        ):
-            until(lambda: "echo" in harness.executor.handlers, "the worker did not connect")
-            assert harness.value("echo", "before") == "before"  # the worker now knows its session
-            dropped = len(nat.connections)
-            nat.drop()
-            until(lambda: len(nat.connections) > dropped, "the worker did not reconnect")
-            assert harness.value("echo", "again") == "again"
-    finally:
-        harness.executor.stop(0.0)
+def test_a_worker_replaces_a_dropped_connection(clusters) -> None:
+    cluster = clusters.start()
+    with nat_before(cluster.addresses) as nat, session_worker(nat.address):
+        cluster.until_workers(1)
+        assert cluster.client.submit("echo", "before").result() == "before"
+        dropped = len(nat.connections)
+        nat.drop()
+        until(lambda: len(nat.connections) > dropped, "the worker did not reconnect")
+        assert cluster.client.submit("echo", "again").result() == "again"

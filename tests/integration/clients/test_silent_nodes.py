@@ -22,10 +22,10 @@ from quorate.cluster.server.guard import Guard
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.task import TaskState, TaskStatus
 from quorate.cluster.values.views import DelayedPage
+from quorate.cluster.worker.node_list import NodeList
 from quorate.consensus import make_authority, make_node_certificate
-from quorate.executor.rpc import RemoteWorker
-from tests.integration.standalone_executor.executor_harness import ExecutorHarness
-from tests.waiting import WITHIN_S, until
+from quorate.executor.rpc import Access
+from tests.waiting import WITHIN_S
 
 pytestmark = pytest.mark.slow
 
@@ -203,20 +203,8 @@ def test_the_error_of_a_call_names_the_tls_problem(tls_node):
         client.status(1)
 
 
-def test_a_remote_worker_skips_a_silent_node_and_moves_on_when_its_own_dies():
-    with ExitStack() as stack:
-        nodes = [ExecutorHarness(()) for _ in range(2)]
-        for node in nodes:
-            stack.callback(node.executor.stop, 0.0)
-        dead = Machine(stack)
-        dead.die()
-        machines = [Machine(stack, f"127.0.0.1:{node.executor.listen('127.0.0.1:0')}") for node in nodes]
-        worker = RemoteWorker(addresses([dead, *machines]), ["tests.contracts.runners.sync_handlers"], slots=1)
-        worker.start()
-        stack.callback(worker.stop, 0.0)
-        first = until(lambda: next((node for node in nodes if "echo" in node.executor.handlers), None))
-        assert first.value("echo", "before") == "before"
-        machines[nodes.index(first)].die()
-        (second,) = (node for node in nodes if node is not first)
-        until(lambda: "echo" in second.executor.handlers, "the worker moves")
-        assert second.value("echo", "after") == "after"
+def test_a_worker_skips_silent_nodes(machines):
+    machines[0].die(), machines[1].die()
+    nodes = NodeList(addresses(machines), Access(), insecure=False)
+    nodes.open_channel().close()
+    assert nodes.current == machines[2].address

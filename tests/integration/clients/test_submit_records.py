@@ -12,6 +12,7 @@ from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
@@ -45,7 +46,8 @@ def submits(keys: KeyService) -> Submits:
     return Submits(
         Routes("t", known, lane_for=lambda handler, kind: "io-long", max_backlog_s=lambda: 1e9),
         keys,
-        *[None] * 3,  # type: ignore[arg-type]  # preparing a record needs no producer
+        None,  # preparing a record needs no producer
+        OtherNodes(keys),
     )
 
 
@@ -56,7 +58,7 @@ def accepted(prepared: tuple[str, bytes] | Submitted) -> tuple[str, bytes]:
 
 def test_the_header_names_the_queue_and_only_a_delayed_task_has_the_tenant_in_its_envelope(keys: KeyService) -> None:
     topic, record = accepted(submits(keys).prepare(replace(TASK, expires_s=60.0)))
-    queue, envelope = decode_logged(topic, record)
+    queue, envelope = decode_logged(record)
     assert (topic, queue) == ("t.tasks", QueueId("mail", "bulk", "high", "io-long", DIGEST, expires=True))
     assert TENANT not in decode_envelope(envelope).options
     _, record = accepted(submits(keys).prepare(replace(TASK, delay_s=60.0)))
@@ -65,7 +67,7 @@ def test_the_header_names_the_queue_and_only_a_delayed_task_has_the_tenant_in_it
 
 def test_the_retry_of_a_dead_task_keeps_its_tenant_and_priority(keys: KeyService) -> None:
     dead = Envelope(handler="mail", kind="", arguments=TASK.arguments, submitted_ms=1, options={TENANT: DIGEST})
-    queue, _ = decode_logged(*accepted(submits(keys).prepare_retry(dead, "low")))
+    queue, _ = decode_logged(accepted(submits(keys).routes.prepare_retry(dead, "low"))[1])
     assert queue == QueueId("mail", "", "low", "io-long", DIGEST)
 
 

@@ -122,7 +122,7 @@ class DelayerHarness:
                 if message.error():
                     ended.add(message.partition())
                     continue
-                found, value = decode_logged(topic, message.value())
+                found, value = decode_logged(message.value())
                 if (found.lane, found.priority, CLAIMED in decode_envelope(value).options) == (
                     lane,
                     priority,

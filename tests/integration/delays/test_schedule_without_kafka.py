@@ -6,9 +6,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.kafka.writing.producer import Producers, TaskProducer
 from quorate.cluster.node.limits.operator_rules import NO_RULES
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY
+from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.routes import Routes
@@ -33,7 +34,8 @@ def test_held_firings_are_logged_once_and_a_schedule_in_the_future_is_rewound(ha
         submits = Submits(
             Routes("t", known, lane_for=lambda handler, kind: "cpu-short", max_backlog_s=lambda: 1e9),
             keys,
-            *[producer] * 3,
+            Producers(producer, producer, producer),
+            OtherNodes(keys),
         )
         scheduler = ScheduleRunner(
             keys.leader(), harness.table, threading.Event(), keys, submits, producer, failed=failures.append

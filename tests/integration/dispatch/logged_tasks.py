@@ -21,6 +21,6 @@ def logged_tasks(kafka: str, prefix: str) -> list[tuple[int, QueueId, Envelope]]
     topic, found = tasks_topic(prefix), []
     for record in read_topic(kafka, topic, WITHIN_S):
         if not is_checkpoint(record.value):
-            queue, envelope = decode_logged(topic, record.value)
+            queue, envelope = decode_logged(record.value)
             found.append((int.from_bytes(record.key, "big"), queue, decode_envelope(envelope)))
     return found

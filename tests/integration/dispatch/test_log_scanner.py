@@ -21,7 +21,7 @@ from quorate.cluster.values.formats.log_record import RecordGroup
 from quorate.cluster.values.log.log_events import Closed, Fetched, Opened, Progress, Scanned
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import UNREADABLE
-from quorate.cluster.values.log.topics import lane_topic, tasks_topic
+from quorate.cluster.values.log.topics import tasks_topic
 from tests.integration.dispatch.scanned_log import GRANT, QUEUE, WITHIN_S, ScannedLog, commit, committed, store
 from tests.waiting import until
 
@@ -176,28 +176,6 @@ def test_progress_waits_for_a_flush_that_began_after_it(kafka: str, topic: str, 
         log.hand_over(Progress(partition, 30), within_s=1.0)
         assert committed(kafka, topic).offset == 20
         begun[2].set_result(None)
-
-
-def test_a_legacy_topic_is_read_from_its_old_group_until_it_is_deleted(
-    kafka: str, admin: AdminClient, topic: str, topic_prefix: str
-) -> None:
-    legacy = create(admin, lane_topic(topic_prefix, "io-long", "low"))
-    store(kafka, legacy, range(1000, 1010))
-    commit(kafka, legacy, TopicPartition(legacy, 0, 4))
-    with ScannedLog(kafka, topic_prefix) as log:
-        for epoch, start in ((1, 4), (2, 6)):
-            log.scanner.assign({0: Grant(epoch, is_clean=True)})
-            until(lambda epoch=epoch: len(log.of(Opened)) == 2 * epoch)
-            opened = log.of(Opened)[-1]
-            assert log.await_keys(10 - start, opened) == list(range(1000 + start, 1010))
-            log.scanner.save(Progress(opened.partition, 6))
-            until(lambda: committed(kafka, topic, legacy).offset == 6)
-        admin.delete_topics([legacy])[legacy].result(WITHIN_S)
-        until(lambda: legacy not in admin.list_topics(timeout=WITHIN_S).topics)
-        log.scanner.assign({0: Grant(2, is_clean=True), 1: GRANT})  # a new grant makes it list the topics early
-        until(lambda: Closed(opened.partition) in log.events)
-        assert log.scanner.trouble == ""
-        assert legacy not in admin.list_topics(timeout=WITHIN_S).topics
 
 
 def test_an_added_partition_is_counted_and_opened(log: ScannedLog, admin: AdminClient, topic: str) -> None:

@@ -10,7 +10,6 @@ from types import SimpleNamespace
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.cluster.node.members.cluster_version import VersionTable, switch_command
 from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.values.log.ownership import Grant
@@ -42,11 +41,11 @@ class Reader:
 class Member:
     def __init__(self, address: str, peers: Sequence[str], folder: Path, failures: list[BaseException]) -> None:
         self.address, self.reader = address, Reader()
-        self.table, version = PartitionsTable(), VersionTable()
-        tables = [version, self.table]
+        self.table = PartitionsTable()
+        tables = [self.table]
         self.keys = KeyService(address, peers, folder, tables=tables, lease_s=LEASE_S, on_failure=failures.append)
         context = SimpleNamespace(settings=SimpleNamespace(listen=address), ledger=self.keys, failed=failures.append)
-        self.keeper = PartitionKeeper(context, self.table, version, self.reader, is_new_cluster=True)
+        self.keeper = PartitionKeeper(context, self.table, self.reader)
         self.keys.start()
         self.keeper.start()
 
@@ -77,8 +76,6 @@ def members(tmp_path: Path) -> Iterator[list[Member]]:
             started.append(Member(address, addresses, tmp_path / str(index), failures))
             ended.callback(started[-1].stop)
         until(lambda: not any(each.keeper.is_cut_off for each in started))
-        assert all(each.table.is_unused and not each.keeper.trouble for each in started)
-        started[0].keys.command(switch_command())
         await_shares(started)
         yield sorted(started, key=lambda each: each.keys.leader() != each.address)
     assert failures == []

@@ -17,6 +17,7 @@ from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.results.result_chunks import ResultChunks
 from quorate.cluster.node.results.result_index import Found, Span
 from quorate.cluster.node.results.saved_index import FILE_NAME
+from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.tasks import NONE_RESULT, NodeTasks
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_dead, encode_settlement
@@ -93,7 +94,7 @@ def test_a_task_that_finishes_during_a_status_call_is_not_said_to_have_returned_
         until(lambda: results.has_read_all(5.0), "the reader has caught up")
         ledger.outcome = finish_just_before
         context = SimpleNamespace(settings=SimpleNamespace(name="a"), ledger=ledger)
-        tasks = NodeTasks(context, None, results, None, None, waiters=None, loss=lambda: None)
+        tasks = NodeTasks(context, None, results, None, None, waiters=None, gate=KeyGate())
         _, status = tasks.status([none, late], with_result=True, timeout_s=WITHIN_S)
     assert status.state.value == "done"
     assert status.result != NONE_RESULT

@@ -231,28 +231,32 @@ def test_later_readers_learn_the_expiry_watermark(kafka: str, topic_prefix: str,
         readers.append(Reader(kafka, topic_prefix, producer, tmp_path, first_unissued_key))
         return readers[-1].results
 
+    def found(results: ResultReader, key: int) -> Found:
+        return results.find([key], has_read_all=True)[key]
+
     try:
         # Given results that expire while a first reader is running
         stored = [(topics[0], encode_key(key), b"r") for key in (7, 40)]
         assert producer.produce_many(stored, timeout_s=20) == [None, None]
         before = ends.read(10.0)
         first = read(None)
-        until(lambda: first.find([40])[40].is_gone and first.find([7])[7].is_gone, "both have expired")
+        until(lambda: found(first, 40) == found(first, 7) == Found(is_gone=True), "both have expired")
         until(lambda: sum(ends.read(10.0).values()) > sum(before.values()), "the floor was told")
         # When Kafka deletes them
         delete_below(kafka, before)
         # Then a second reader knows up to which key results may have expired, without asking the ledger
         second = read(None)
         until(lambda: second.has_read_all(1.0), "the second reader has read all")
-        assert second.find([40])[40] == second.find([8])[8] == Found(is_gone=True)
-        assert second.find([41])[41] == Found()
+        assert found(second, 40) == found(second, 8) == Found(is_gone=True)
+        assert found(second, 41) == Found()
         # And when the watermark is deleted too, readers depend on the ledger
         delete_below(kafka, ends.read(10.0))
         assert not read(None).has_read_all(2.0), "without a quorum, it has no floor"
         fourth = read(100)
         until(lambda: fourth.has_read_all(1.0), "the fourth reader has read all")
-        assert fourth.find([99])[99] == Found(is_gone=True)
-        assert fourth.find([100])[100] == Found()
+        assert found(fourth, 99) == Found(is_gone=True)
+        assert found(fourth, 100) == Found()
+        assert fourth.find([99]) == {99: Found()}, "a result may have been stored since the reader caught up"
     finally:
         for reader in readers:
             reader.results.stop()

@@ -12,7 +12,7 @@ import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.vote_keeper import VoteKeeper
-from quorate.consensus import ConsensusError, KeyService, NoQuorum, OutcomeUnknown, Refused, StoredLedger
+from quorate.consensus import ConsensusError, KeyService, NoQuorum, Refused, StoredLedger
 from tests.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -183,7 +183,7 @@ def test_a_leader_that_is_removed_hands_over_first(group: Group) -> None:
 
 def test_an_unreachable_node_is_not_added(group: Group) -> None:
     first = group.services[group.addresses[0]]
-    with pytest.raises(OutcomeUnknown):  # released programs catch this to call again
+    with pytest.raises(NoQuorum):
         first.add_member(group.addresses[3], timeout_s=2.0)
     with pytest.raises(Refused, match="host:port"):
         first.add_member("nonsense")

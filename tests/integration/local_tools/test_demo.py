@@ -28,7 +28,7 @@ def test_the_demo_kills_the_leader_and_loses_nothing(tmp_path: Path) -> None:
     report = json.loads(finished.stdout)
     assert report["lost"] == 0
     assert report["dead"] == 0
-    assert report["submitted"] == report["executed"] == report["files"] == 420
+    assert report["submitted"] == report["executed"] == 420
     assert report["effects"] >= report["submitted"]
     assert report["effects"] - report["doubled_effects"] == report["submitted"]
     assert (report["payments"]["done"], report["payments"]["repeated"]) == (200, 0)

@@ -28,7 +28,7 @@ def test_the_workers_run_the_handlers_and_are_stopped_before_the_nodes(up, tmp_p
     processes = [psutil.Process(worker["pid"]) for worker in started["workers"]]
     with Client(started["nodes"][0]["api"]) as client:
         assert client.submit("version").result(WITHIN_S) == "first"
-        assert [(one.name, one.ready) for one in client.workers()] == [("worker1", True), ("worker2", True)]
+        until(lambda: [one.name for one in client.workers() if one.ready] == ["worker1", "worker2"], "both are ready")
         assert {source.kind for source in client.handlers()[0].sources if source.handlers} == {"remote"}
     again = commands.run(*up, "--worker-count", 3, cwd=tmp_path)
     assert "--worker-count 3 has no effect" in again.stderr

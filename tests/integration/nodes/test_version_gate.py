@@ -52,7 +52,9 @@ class Group:
             return all(len(others.protocols) == sessions - 1 for _, others in self.nodes.values())
 
         until(are_open)
-        assert [others.older_than(features.DEPENDENCIES) for _, others in self.nodes.values()] == [[]] * len(self.nodes)
+        assert [others.older_than(features.UNIQUE_FINGERPRINTS) for _, others in self.nodes.values()] == [[]] * len(
+            self.nodes
+        )
 
 
 @pytest.fixture
@@ -78,13 +80,3 @@ def test_every_node_knows_the_version_of_an_unreachable_one(group: Group) -> Non
     # When there is no quorum
     group.stop(0)
     group.await_open_gates(sessions=5)
-
-
-def test_a_non_voting_node_relies_on_the_results_of_voters_before_0_6(group: Group) -> None:
-    (keys, others), other_non_voter = group.nodes[3], group.addresses[4]
-    until(lambda: other_non_voter in keys.nodes() and len(keys.peer_protocols()) == 3)
-    assert others.older_than(features.DEPENDENCIES) == [other_non_voter], "no voter has reported its version"
-    for older in ([], [other_non_voter]):
-        for number in range(3):
-            group.nodes[number][0].broadcast_status(encode_news(NodeNews(older_than={"0.5": older})))
-        until(lambda older=older: others.older_than(features.DEPENDENCIES) == older)

@@ -41,9 +41,10 @@ def echo(value):
 
 
 def serve(addresses, folder):
+    from quorate.cluster.worker.node_list import NodeList
     from quorate.cluster.worker.worker import Worker
     from quorate.executor import Executor
-    from quorate.executor.internal_api import Access, NodeList
+    from quorate.executor.internal_api import Access
 
     def acknowledge(reports):
         worker.acknowledged([each.key for each in reports])
@@ -52,7 +53,7 @@ def serve(addresses, folder):
     def new_executor(**callbacks):
         return Executor(modules=[__name__], **callbacks | {"on_progress": acknowledge})
 
-    nodes = NodeList(addresses, Access(), insecure=False, spread=False)
-    worker = Worker("acknowledging", nodes, Access(), new_executor, awaits_upgrade=True)
+    nodes = NodeList(addresses, Access(), insecure=False)
+    worker = Worker("acknowledging", nodes, Access(), new_executor)
     worker.start()
     worker.wait(600)

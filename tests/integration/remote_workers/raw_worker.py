@@ -9,8 +9,8 @@ from typing import Any
 
 import grpc
 
+from quorate.executor.rpc import Access, workers_pb2_grpc
 from quorate.executor.rpc import workers_pb2 as pb
-from quorate.executor.rpc import workers_pb2_grpc
 
 WAIT_S = 20.0
 
@@ -26,13 +26,14 @@ class RawWorker:
         slots: int = 1,
         session: str = "",
         numbers: tuple[int, ...] = (),
-        headers: tuple[tuple[str, str], ...] = (),
         protocol: int = 1,
+        access: Access = Access(),  # noqa: B008 - it is immutable
     ) -> None:
         self.session = session
         self.is_resumed = False
         self.tasks: list[pb.TaskRun] = []
         self.words: list[str] = []
+        self.messages: list[pb.ToWorker] = []
         self.error: grpc.RpcError | None = None
         self._serial = 0
         self._changed = threading.Condition()
@@ -41,8 +42,13 @@ class RawWorker:
             protocol=protocol, name="raw", slots=slots, handlers=handlers, session=session, numbers=numbers
         )
         self.say(hello=hello)
-        self._channel = grpc.insecure_channel(f"127.0.0.1:{port}")
-        self._call: Any = workers_pb2_grpc.WorkersStub(self._channel).Work(self._words(), metadata=headers)
+        address, credentials = f"127.0.0.1:{port}", access.client()
+        self._channel = (
+            grpc.secure_channel(address, credentials, access.options())
+            if credentials
+            else grpc.insecure_channel(address)
+        )
+        self._call: Any = workers_pb2_grpc.WorkersStub(self._channel).Work(self._words(), metadata=access.headers())
         self._thread = threading.Thread(target=self._read, daemon=True)
         self._thread.start()
 
@@ -65,6 +71,7 @@ class RawWorker:
                 kind = word.WhichOneof("word")
                 with self._changed:
                     self.words.append(kind)
+                    self.messages.append(word)
                     if kind == "welcome":
                         self.session, self.is_resumed = word.welcome.session, word.welcome.is_resumed
                     elif kind == "run":

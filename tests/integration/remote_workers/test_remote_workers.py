@@ -272,12 +272,12 @@ def test_an_invalid_hello_is_refused_with_the_reason(port: int, hello: dict[str,
 
 def test_a_worker_without_the_token_is_refused(harness: ExecutorHarness) -> None:
     port = harness.executor.listen("127.0.0.1:0", Access(token=TOKEN))
-    for headers in ((), (("authorization", "Bearer wrong"),)):
-        stranger = RawWorker(port, headers=headers)
+    for access in (Access(), Access(token=TOKEN[::-1])):
+        stranger = RawWorker(port, access=access)
         stranger.heard("end")
         assert stranger.error is not None
         assert stranger.error.code() is grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]
-    friend = RawWorker(port, headers=Access(token=TOKEN).headers())
+    friend = RawWorker(port, access=Access(token=TOKEN))
     friend.heard("welcome")
     friend.hang_up()
 

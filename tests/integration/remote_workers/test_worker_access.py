@@ -5,22 +5,24 @@ from __future__ import annotations
 import logging
 import socket
 import ssl
-import threading
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
+from quorate.cluster.worker.node_list import NodeList
 from quorate.consensus import TlsFiles, make_authority, make_node_certificate, make_worker_certificate
 from quorate.executor import ExecutorError, Status
-from quorate.executor.rpc import Access, RemoteWorker
+from quorate.executor.rpc import Access
+from quorate.executor.rpc import workers_pb2 as pb
+from tests.integration.remote_workers.raw_worker import RawWorker
+from tests.integration.remote_workers.session_worker import session_worker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
-from tests.waiting import until, until_exists
+from tests.waiting import until
 
 pytestmark = pytest.mark.timeout(60)
 
-HANDLERS = "tests.contracts.runners.sync_handlers"
 NODE = "127.0.0.1:7400"
 TOKEN = "0123456789abcdef0123456789abcdef"
 WITHIN_S = 20.0
@@ -63,26 +65,16 @@ def shown(certs: Path, whose: str, ca: Path | None = None) -> Access:
 
 @pytest.mark.parametrize("door", ["certificates", "certificates and token"])
 def test_a_worker_with_a_good_certificate_or_the_token_runs_tasks(
-    harness: ExecutorHarness,
-    certs: Path,
-    ports: Mapping[str, int],
-    door: str,
-    caplog: pytest.LogCaptureFixture,
-    tmp_path: Path,
+    harness: ExecutorHarness, certs: Path, ports: Mapping[str, int], door: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     caplog.set_level(logging.DEBUG)
     access = shown(certs, "") if door == "certificates" else Access(ca=certs / "ca.crt", token=TOKEN)
-    with RemoteWorker(f"127.0.0.1:{ports[door]}", [HANDLERS], access=access, slots=1) as worker:
-        until(lambda: "echo" in harness.executor.handlers, "the worker did not come")
-        assert harness.value("echo", "over TLS") == "over TLS"
-        # And when it leaves, it finishes what it has
-        seq = harness.offer("wait", str(tmp_path / "started"), str(tmp_path / "go"))
-        until_exists(tmp_path / "started")
-        leaving = threading.Thread(target=worker.stop)
-        leaving.start()
-        (tmp_path / "go").touch()
-        assert harness.outcome(seq).status is Status.DONE
-        leaving.join()
+    worker = RawWorker(ports[door], handlers=(pb.HandlerTerms(name=door),), access=access)
+    until(lambda: door in harness.executor.handlers, "the worker did not come")
+    seq = harness.offer(door)
+    worker.end(worker.task().number)
+    assert harness.outcome(seq).status is Status.DONE
+    worker.hang_up()
     # Then neither side has logged the token
     assert TOKEN not in caplog.text + repr(access)
 
@@ -121,20 +113,21 @@ def test_a_worker_outlasts_a_node_that_stops_during_the_handshake(harness: Execu
     context.load_cert_chain(own.certificate, own.key)
     stopping = socket.create_server(("127.0.0.1", 0))
     node = f"127.0.0.1:{stopping.getsockname()[1]}"
-    with RemoteWorker(node, [HANDLERS], access=Access(ca=own.ca, token=TOKEN), slots=1) as worker:
+    with session_worker(node, Access(ca=own.ca, token=TOKEN)) as worker:
         with stopping:
             stopping.accept()[0].close()
             # The second connection is the diagnosis, to which this looks like a rejected certificate.
             context.wrap_socket(stopping.accept()[0], server_side=True).close()
         harness.executor.listen(node, Access(ca=own.ca, certificate=own.certificate, key=own.key, token=TOKEN))
-        until(lambda: worker.failure or not worker.why_not_ready(), "the worker did not connect")
+        # A bare executor serves no sessions, but its refusal shows that the worker has got through TLS.
+        until(lambda: worker.failure or "does not accept" in worker.why_not_ready(), "the worker did not connect")
         assert worker.failure is None
 
 
 def test_a_worker_of_another_authority_ends_with_the_reason(certs: Path, ports: Mapping[str, int]) -> None:
     access = shown(certs, "foreign", certs / "ca.crt")
     with (
-        RemoteWorker(f"127.0.0.1:{ports['certificates']}", [HANDLERS], access=access, slots=1) as worker,
+        session_worker(f"127.0.0.1:{ports['certificates']}", access) as worker,
         pytest.raises(ExecutorError, match=r"cannot join node .*: the node rejected the client certificate"),
     ):
         worker.wait(WITHIN_S)
@@ -152,30 +145,27 @@ def test_files_that_cannot_be_used_are_named_before_anything_starts(certs: Path)
         ),
     ):
         with pytest.raises(ExecutorError) as refusal:
-            RemoteWorker(NODE, [HANDLERS], access=access)
+            NodeList(NODE, access, insecure=False)
         assert why in str(refusal.value)
 
 
 def test_a_token_is_not_sent_unencrypted_to_a_remote_host_by_default() -> None:
     with pytest.raises(ExecutorError, match="unencrypted") as refusal:
-        RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN))
+        NodeList("node1.example:7402", Access(token=TOKEN), insecure=False)
     assert TOKEN not in str(refusal.value)
-    RemoteWorker("node1.example:7402", [HANDLERS], access=Access(token=TOKEN), insecure=True)
+    NodeList("node1.example:7402", Access(token=TOKEN), insecure=True)
 
 
-def test_a_worker_that_was_accepted_outlasts_a_rotation_of_the_token(tmp_path: Path) -> None:
-    on_node, on_worker = tmp_path / "node", tmp_path / "worker"
-    on_node.write_text(TOKEN)
-    on_worker.write_text(TOKEN)
-    before, after = ExecutorHarness(()).executor, ExecutorHarness(()).executor
-    with before, after:
-        node = f"127.0.0.1:{before.listen('127.0.0.1:0', Access(token_file=on_node))}"
-        with RemoteWorker(node, [HANDLERS], access=Access(token_file=on_worker), slots=1) as worker:
-            until(lambda: not worker.why_not_ready(), "the worker did not connect")
-            on_node.write_text(TOKEN[::-1])
-            before.stop(0.0)
-            after.listen(node, Access(token_file=on_node))
-            until(lambda: "token" in worker.why_not_ready(), "the old token was not refused")
-            on_worker.write_text(TOKEN[::-1])
-            until(lambda: worker.failure or not worker.why_not_ready(), "the worker did not reconnect")
-            assert worker.failure is None
+def test_a_node_follows_a_rotation_of_its_token(harness: ExecutorHarness, tmp_path: Path) -> None:
+    (tmp_path / "token").write_text(TOKEN)
+    port = harness.executor.listen("127.0.0.1:0", Access(token_file=tmp_path / "token"))
+
+    def is_accepted(token: str) -> bool:
+        worker = RawWorker(port, access=Access(token=token))
+        worker.until(lambda: bool(worker.words), "the node answers")
+        worker.hang_up()
+        return "welcome" in worker.words
+
+    assert is_accepted(TOKEN)
+    (tmp_path / "token").write_text(TOKEN[::-1])
+    until(lambda: is_accepted(TOKEN[::-1]), "the new token is accepted")

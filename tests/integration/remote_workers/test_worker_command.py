@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
+from quorate import TaskState
 from quorate.cluster.cli.main import app
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.server.probes import serving_probes
 from quorate.cluster.values.errors import SettingsError
-from quorate.executor import Status
-from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness
+from tests.integration.standalone_executor.executor_harness import WAIT_S
 from tests.waiting import until, until_exists
 
 pytestmark = pytest.mark.timeout(60)
@@ -49,7 +49,7 @@ def work(context):
 def running_worker(directory: Path, node: str, *options: str) -> Iterator[subprocess.Popen[bytes]]:
     """Start a worker whose import of its handlers lasts until the file `import` exists."""
     (directory / "gated.py").write_text(HANDLERS)
-    command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--node", node, "--handlers", "gated"]
+    command = [sys.executable, "-m", "quorate.cluster.cli.main", "worker", "--api", node, "--handlers", "gated"]
     environment = os.environ | {"PYTHONUNBUFFERED": "1"}
     with subprocess.Popen(
         [*command, "--slots", "1", *options], cwd=directory, env=environment, stdout=subprocess.PIPE
@@ -61,10 +61,15 @@ def running_worker(directory: Path, node: str, *options: str) -> Iterator[subpro
 
 
 @pytest.fixture
-def harness() -> Iterator[ExecutorHarness]:
-    harness = ExecutorHarness(())
-    yield harness
-    harness.executor.stop(0.0)
+def cluster(clusters):
+    return clusters.start()
+
+
+def start_task(cluster, folder: Path):
+    cluster.until_workers(1)
+    handle = cluster.client.submit("work")
+    until_exists(folder / "started")
+    return handle
 
 
 @pytest.fixture
@@ -73,35 +78,28 @@ def silent_node() -> Iterator[str]:
         yield f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-@pytest.mark.parametrize(("grace_s", "status"), [("1h", Status.DONE), ("1.5", Status.LOST)])
-def test_a_task_can_finish_only_within_the_grace_period(
-    harness: ExecutorHarness, tmp_path: Path, grace_s: str, status: Status
-) -> None:
+@pytest.mark.parametrize(("grace_s", "finishes"), [("1h", True), ("1.5", False)])
+def test_a_task_can_finish_only_within_the_grace_period(cluster, tmp_path: Path, grace_s: str, finishes: bool) -> None:
     (tmp_path / "import").touch()
-    with running_worker(
-        tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", "--grace-s", grace_s
-    ) as worker:
-        until(lambda: "work" in harness.executor.handlers, "the worker did not connect")
-        seq = harness.offer("work")
-        until_exists(tmp_path / "started")
+    with running_worker(tmp_path, cluster.addresses, "--grace-s", grace_s) as worker:
+        handle = start_task(cluster, tmp_path)
         worker.terminate()
-        if status is Status.DONE:
+        if finishes:
             until_exists(tmp_path / "stopping")
             (tmp_path / "finish").touch()
-        assert harness.outcome(seq).status is status
+            handle.result(WAIT_S)
         assert worker.wait(WAIT_S) == 0
+        assert (cluster.client.status(handle.key).state is TaskState.DONE) == finishes
 
 
-def test_a_worker_logs_what_it_waits_for_until_a_second_signal(harness, tmp_path, capfd) -> None:
+def test_a_worker_logs_what_it_waits_for_until_a_second_signal(cluster, tmp_path, capfd) -> None:
     (tmp_path / "import").touch()
-    with running_worker(tmp_path, f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}") as worker:
-        until(lambda: "work" in harness.executor.handlers, "the worker did not connect")
-        seq = harness.offer("work")
-        until_exists(tmp_path / "started")
+    with running_worker(tmp_path, cluster.addresses) as worker:
+        handle = start_task(cluster, tmp_path)
         worker.terminate()
         until(lambda: "stop_waits grace_s=inf for=1 work" in capfd.readouterr().err, "it says what it waits for")
         until(lambda: worker.terminate() or worker.poll() is not None, "a further signal ends the wait")
-        assert harness.outcome(seq).status is Status.LOST
+        assert cluster.client.status(handle.key).state not in (TaskState.DONE, TaskState.DEAD)
 
 
 @pytest.mark.parametrize("options", [(), ("--preload",)])
@@ -126,6 +124,11 @@ def test_the_grace_period_has_the_range_of_a_node() -> None:
     assert "--grace-s is 259200: use 0 to 86400 seconds" in refused.stderr
 
 
+def test_the_removed_switch_is_refused_with_the_reason() -> None:
+    refused = CliRunner().invoke(app, ["worker", "--node", "127.0.0.1:1", "--spread"])
+    assert "remove --spread" in refused.stderr
+
+
 def get(port: int, path: str) -> tuple[int, str]:
     with closing(HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
         connection.request("GET", path)
@@ -133,19 +136,18 @@ def get(port: int, path: str) -> tuple[int, str]:
         return response.status, response.read().decode().strip()
 
 
-def test_the_probes_follow_the_life_of_a_worker(harness: ExecutorHarness, tmp_path: Path) -> None:
-    node, probes = free_ports(2)
-    with running_worker(tmp_path, f"127.0.0.1:{node}", "--probes", f"[::]:{probes}", "--grace-s", "1h") as worker:
+def test_the_probes_follow_the_life_of_a_worker(clusters, tmp_path: Path) -> None:
+    cluster, [probes] = clusters.plan(), free_ports(1)
+    with running_worker(tmp_path, cluster.addresses, "--probes", f"[::]:{probes}", "--grace-s", "1h") as worker:
         until_exists(tmp_path / "importing")
         assert get(probes, "/livez") == (200, "ok")
         assert get(probes, "/readyz") == (503, "it is starting")
         assert get(probes, "/metrics")[0] == 404
         (tmp_path / "import").touch()
-        until(lambda: f"not connected: node 127.0.0.1:{node}" in get(probes, "/readyz")[1], "no reason is given")
-        harness.executor.listen(f"127.0.0.1:{node}")
+        until(lambda: f"not connected: node {cluster.addresses}" in get(probes, "/readyz")[1], "no reason is given")
+        cluster.up()
         until(lambda: get(probes, "/readyz") == (200, "ok"), "the worker did not become ready")
-        harness.offer("work")
-        until_exists(tmp_path / "started")
+        start_task(cluster, tmp_path)
         worker.terminate()
         until_exists(tmp_path / "stopping")
         assert get(probes, "/readyz") == (503, "it is stopping")

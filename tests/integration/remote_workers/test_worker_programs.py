@@ -1,4 +1,4 @@
-"""Remote workers in Python, Java and Go shut down gracefully, and the Go example builds and runs."""
+"""Remote workers in Java and Go shut down gracefully, and the Go example builds and runs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from quorate.executor import Status
-from tests.contracts.runners.remote import BUILD_S, Command, go_worker, java_worker, python_worker
+from tests.contracts.runners.remote import BUILD_S, Command, go_worker, java_worker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 from tests.waiting import until, until_exists
 
@@ -45,7 +45,7 @@ def harness() -> Iterator[ExecutorHarness]:
     harness.executor.stop(0.0)
 
 
-@pytest.mark.parametrize("command", [python_worker, java_worker, go_worker])
+@pytest.mark.parametrize("command", [java_worker, go_worker])
 def test_a_worker_finishes_its_running_task_after_sigterm(
     harness: ExecutorHarness, command: Callable[[], Command], tmp_path: Path
 ) -> None:

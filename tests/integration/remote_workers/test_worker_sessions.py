@@ -69,10 +69,12 @@ def test_running_tasks_survive_the_loss_of_each_host(clusters, tmp_path):
 def test_outcomes_that_a_frozen_host_has_missed_reach_the_next_one(clusters, tmp_path):
     cluster = clusters.plan(3, HANDLERS, handlers_on="workers")
     cluster.up()
-    host, *others = sorted(cluster.client.nodes(), key=lambda node: node.is_leader)
-    cluster.start_worker(host.name, others[0].name)
+    nodes = cluster.client.nodes()
+    cluster.start_worker(*(node.name for node in nodes if not node.is_leader))
     cluster.until_workers(1)
-    client = cluster.connect(",".join(node.api for node in others))
+    name = until(lambda: host_of(cluster), "the worker has a host")
+    [host] = (node for node in nodes if node.name == name)
+    client = cluster.connect(",".join(node.api for node in nodes if node is not host))
     handles = start_tasks(client, tmp_path, *LONG)
 
     os.kill(host.pid, signal.SIGSTOP)

@@ -6,23 +6,29 @@ import os
 import re
 import signal
 import urllib.request
+from queue import SimpleQueue
 
+import grpc
 import pytest
 from playwright.sync_api import expect
 
 from quorate import AsyncClient
+from quorate.cluster.values.workers import protocol
+from quorate.cluster.values.workers.manifest import encode_manifest
 from tests import commands
 from tests.integration.web.page_browser import SIGHT_MS, chromium
-from tests.waiting import until
+from tests.waiting import WITHIN_S, until
 
 pytestmark = pytest.mark.timeout(180)
 
 HANDLERS = """
-import os
+import os, time
 from quorate import Limit, Retry, handler
 
 def connect():
-    if os.environ.get("IS_BROKEN"):
+    if gate := os.environ.get("BREAKS_AT"):
+        while not os.path.exists(gate):
+            time.sleep(0.05)
         raise ConnectionError("the database is unreachable")
 
 @handler(limits=[Limit("database", concurrency=5)])
@@ -77,6 +83,7 @@ def metrics_of(node):
 def test_every_node_lists_a_worker_with_its_runs_and_only_its_host_has_its_metrics(cluster, start_worker):
     assert "has no workers" in cluster.output_of("workers")
     start_worker("w1")
+    cluster.until_workers(1)
     assert cluster.client.submit("add", 2, 3).result() == 5
     cluster.client.submit("fail")
     view = until(lambda: listed(cluster, "w1", lambda one: (one.done, one.failed, one.running) == (1, 1, 0)))
@@ -117,15 +124,44 @@ def test_the_handlers_and_named_limits_of_workers_are_listed_and_can_be_disabled
     until(lambda: listed(cluster, "w2", lambda one: one.ready))
 
 
-def test_doctor_and_status_say_why_a_worker_is_not_ready(cluster, start_worker):
-    start_worker("broken", IS_BROKEN="1")
+def test_doctor_and_status_say_why_a_worker_is_not_ready(cluster, start_worker, tmp_path):
+    start_worker("broken", BREAKS_AT=str(tmp_path / "gate"))
+    view = listed(cluster, "broken", bool)
+    assert (view.state, view.why_not_ready) == ("not ready", "it is starting")
     task = cluster.client.submit("query")
-    view = until(lambda: listed(cluster, "broken", lambda one: one.state == "not ready"))
-    assert "the database is unreachable" in view.why_not_ready
+    (tmp_path / "gate").touch()
+    view = until(lambda: listed(cluster, "broken", lambda one: "the database is unreachable" in one.why_not_ready))
+    assert view.state == "not ready"
     for command, status in (("doctor", 1), ("status", 0), ("workers", 0)):
         lines = cluster.output_of(command, status=status).splitlines()
         assert any("worker broken" in line and "the database is unreachable" in line for line in lines), command
     cluster.client.cancel([task.key])
+
+
+@pytest.fixture
+def send(cluster):
+    """Attach a worker that sends no heartbeats to the first node, and return a function that sends it a message."""
+    manifest, messages = encode_manifest([]), SimpleQueue()
+    messages.put(protocol.Hello(protocol.PROTOCOL, "quiet", "0.8.0", os.urandom(32), 1, manifest.digest, 0, False))
+    with grpc.insecure_channel(cluster.apis[0]) as channel:
+        frames = (frame for message in iter(messages.get, None) for frame in protocol.encode_frames([message]))
+        call = channel.stream_stream(f"/{protocol.SERVICE}/{protocol.METHOD}")(frames, timeout=WITHIN_S)
+        for message in (message for frame in call for message in protocol.decode_to_worker(frame)):
+            if isinstance(message, protocol.Welcome):
+                break
+            messages.put(protocol.Declarations(manifest.data))
+        yield messages.put
+        messages.put(protocol.Goodbye(None))
+        until(lambda: not cluster.client.workers(), "the worker has left")
+        messages.put(None)
+
+
+def test_a_worker_is_ready_only_while_its_heartbeats_say_so(cluster, send):
+    assert not listed(cluster, "quiet", lambda one: one.ready)
+    send(protocol.Beat(1, protocol.WorkerStatus()))
+    until(lambda: listed(cluster, "quiet", lambda one: one.node))
+    view = until(lambda: listed(cluster, "quiet", lambda one: not one.ready))
+    assert (view.state, view.why_not_ready) == ("not ready", "its host has missed its last 3 heartbeats")
 
 
 @pytest.mark.slow

@@ -123,7 +123,7 @@ def test_a_hanging_task_keeps_its_slot_while_heartbeats_continue(runner: Runner,
     heard = len(runner.messages)
     runner.await_message("beat", after=heard)
     runner.await_message("beat", after=len(runner.messages))
-    assert runner.table.running(1)[0][0] == number
+    assert runner.table.running(is_single=True)[0][0] == number
     assert number not in runner.ended
 
 
@@ -182,7 +182,7 @@ def test_a_finished_task_is_reported_while_a_slow_one_runs(runner: Runner, tmp_p
 def test_the_slot_table_names_the_task_that_crashed_the_worker(runner: Runner, name: str, code: int) -> None:
     runner.run_mixed([("noop", ()), (name, ()), ("noop", ())])
     assert runner.await_end() == code
-    assert runner.table.running(1)[0][0] == 2  # the crash is attributed to the second task
+    assert runner.table.running(is_single=True)[0][0] == 2  # the crash is attributed to the second task
     assert 3 not in runner.ended
     if name == "segfault":
         assert "in segfault" in runner.close()
@@ -193,7 +193,7 @@ def test_the_slot_table_is_empty_between_batches(runner: Runner) -> None:
         numbers = runner.run_mixed([("noop", ())] * 3 + [("fail" if count == 2 else "add", (1, 1)), ("noop", ())])
         for number in numbers:
             runner.outcome(number)
-        assert runner.table.running(1) == []
+        assert runner.table.running(is_single=True) == []
         assert runner.table.last_started == numbers[-1]
 
 
@@ -203,7 +203,7 @@ def test_a_forked_child_never_reports_an_outcome(runner: Runner, tmp_path: Path,
     runner.run_mixed([(name, (str(tmp_path / "exit"), str(end))), ("tiny", (str(runs), 2))])
     # When the child has returned and the parent is still running
     await_text(tmp_path / "exit", "0")
-    assert runner.table.running(1)[0][0] == 1
+    assert runner.table.running(is_single=True)[0][0] == 1
     end.touch()
     # Then only the parent continues
     assert decode_value(runner.outcome(1)[1]) == "original"

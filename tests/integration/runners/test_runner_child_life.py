@@ -192,6 +192,6 @@ def test_import_time_is_not_run_time_but_a_crash_in_it_is_attributed_to_the_task
     announce(runner, ("deadly:f", "deadly", None))
     number = runner.run("deadly:f")
     assert runner.await_end() == 6
-    ((at, started_s),) = runner.table.running(1)
+    ((at, started_s),) = runner.table.running(is_single=True)
     assert at == number
     assert started_s > time.monotonic() + 30

@@ -53,7 +53,7 @@ def fail(): raise ValueError("broken on purpose")
 
 @handler
 def hand_back(why):
-    from quorate.executor.internal_api import TaskHandedBack
+    from quorate.executor.running.worker_process.calls import TaskHandedBack
     raise TaskHandedBack(why)
 
 @handler

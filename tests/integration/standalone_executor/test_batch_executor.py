@@ -11,9 +11,8 @@ from pathlib import Path
 import pytest
 
 from quorate import Executor, TaskFailed
-from quorate.executor import HandlerLoadError, Status, Task, decode_value, encode_arguments, fault_of
+from quorate.executor import Status, Task, decode_value, encode_arguments, fault_of
 from quorate.executor.retries import is_shared
-from quorate.executor.rpc import RemoteWorker
 from tests.integration.dispatch import batch_handlers
 from tests.integration.dispatch.batch_handlers import SIZE, calls_in
 from tests.integration.standalone_executor.executor_harness import WAIT_S, ExecutorHarness
@@ -157,11 +156,6 @@ def test_submitted_at_most_once_tasks_are_not_repeated(harness: ExecutorHarness,
     ]
     assert all(isinstance(future.exception(WAIT_S), TaskFailed) for future in futures)
     assert len(calls_in(log)) == 1
-
-
-def test_a_remote_worker_refuses_batch_handlers() -> None:
-    with pytest.raises(HandlerLoadError, match=r"cannot run batch handlers \(batched, "):
-        RemoteWorker("127.0.0.1:1", [batch_handlers.__name__], slots=1).start()
 
 
 def test_the_example_stores_all_valid_readings() -> None:

@@ -14,6 +14,7 @@ import pytest
 from quorate.executor import ExecutorStopped, Status
 from quorate.executor.scheduling.backlog import SchedulerBacklog
 from quorate.executor.scheduling.labels.labels import Labels
+from quorate.executor.scheduling.reports import SchedulerReports
 from quorate.executor.scheduling.scheduler import Scheduler
 from quorate.executor.scheduling.sender import Sender
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
@@ -27,7 +28,13 @@ Make = Callable[..., ExecutorHarness]
 @pytest.mark.parametrize("error", [ValueError, RuntimeError])
 @pytest.mark.parametrize(
     ("part", "name"),
-    [(Labels, "observe"), (Sender, "ended"), (SchedulerBacklog, "offer"), (Scheduler, "tick"), (Scheduler, "rooms")],
+    [
+        (Labels, "observe"),
+        (Sender, "ended"),
+        (SchedulerBacklog, "offer"),
+        (Scheduler, "tick"),
+        (SchedulerReports, "rooms"),
+    ],
 )
 def test_an_internal_error_stops_the_executor_and_every_task_gets_an_outcome(
     make_harness: Make,

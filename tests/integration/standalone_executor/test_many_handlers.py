@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from quorate.executor.handlers.source import PRELOAD, of_modules
-from quorate.executor.rpc import RemoteWorker
+from quorate.executor.rpc import workers_pb2 as pb
+from tests.integration.remote_workers.raw_worker import RawWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 from tests.waiting import until
 
@@ -43,8 +44,9 @@ def test_a_remote_worker_may_have_ten_thousand_handlers() -> None:
     harness = ExecutorHarness(())
     with harness.executor:
         port = harness.executor.listen("127.0.0.1:0")
-        source = replace(of_modules(("many",)), options=(PRELOAD,))
-        with RemoteWorker(f"127.0.0.1:{port}", (), sources=[source], slots=1) as worker:
-            until(lambda: worker.failure or not worker.why_not_ready(), "the worker did not connect")
-            assert worker.failure is None
-            assert harness.value("h9999") == 9_999
+        worker = RawWorker(port, handlers=tuple(pb.HandlerTerms(name=f"h{number}") for number in range(10_000)))
+        until(lambda: "h9999" in harness.executor.handlers, "the worker did not connect")
+        harness.offer("h9999")
+        assert worker.task().handler == "h9999"
+        worker.end(worker.task().number)
+        worker.hang_up()

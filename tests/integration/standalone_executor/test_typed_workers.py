@@ -1,4 +1,4 @@
-"""Typed arguments in real worker processes: those of a standalone executor, and a remote Python worker."""
+"""Typed arguments in the worker processes of a standalone executor."""
 
 from __future__ import annotations
 
@@ -6,10 +6,8 @@ import pytest
 
 from quorate import Executor, TaskFailed
 from quorate.executor import Status
-from quorate.executor.rpc import RemoteWorker
 from tests.integration.standalone_executor.executor_harness import ExecutorHarness
 from tests.integration.standalone_executor.typed_handlers import Bill, Order, Patch, typed_bill, typed_json, typed_ship
-from tests.waiting import until
 
 HANDLERS = "tests.integration.standalone_executor.typed_handlers"
 
@@ -30,15 +28,11 @@ def test_an_executor_converts_the_arguments_of_submitted_functions(modules: tupl
             executor.submit(typed_ship, bill).result(60)
 
 
-def test_a_remote_worker_converts_the_arguments_of_its_tasks() -> None:
-    harness = ExecutorHarness(())
-    try:
-        with RemoteWorker(f"127.0.0.1:{harness.executor.listen('127.0.0.1:0')}", [HANDLERS], slots=1):
-            until(lambda: "typed_ship" in harness.executor.handlers, "the worker did not connect", 60)
-            assert harness.value("typed_ship", Order(7)) == repr(Order(7))
-            assert harness.value("typed_ship", {"number": 7}) == "{'number': 7}"
-            assert harness.value("typed_patch", Patch(cents=3)) == {"cents": 300}
-            misfit = harness.run("typed_ship", Bill(orders=[]))
-            assert (misfit.status, misfit.fault and misfit.fault.is_final) == (Status.FAILED, True)
-    finally:
-        harness.executor.stop(0.0)
+def test_a_worker_process_converts_the_arguments_of_its_tasks() -> None:
+    harness = ExecutorHarness([HANDLERS])
+    with harness.executor:
+        assert harness.value("typed_ship", Order(7)) == repr(Order(7))
+        assert harness.value("typed_ship", {"number": 7}) == "{'number': 7}"
+        assert harness.value("typed_patch", Patch(cents=3)) == {"cents": 300}
+        misfit = harness.run("typed_ship", Bill(orders=[]))
+        assert (misfit.status, misfit.fault and misfit.fault.is_final) == (Status.FAILED, True)

@@ -8,11 +8,9 @@ import pytest
 from confluent_kafka import Producer, TopicPartition
 from pyroaring import BitMap64
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.queries.open_records import OpenRecords
-from quorate.cluster.kafka.queries.uncompleted import uncompleted_tasks
+from quorate.cluster.kafka.queries.open_records import uncompleted_tasks
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -21,7 +19,6 @@ from quorate.cluster.values.formats.delayed_record import Delayed, encode_delaye
 from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
-from quorate.cluster.values.log.records import Span
 from quorate.cluster.values.log.topics import PARTITIONS, delay_topics, tasks_topic
 
 pytestmark = pytest.mark.slow
@@ -40,26 +37,6 @@ def commit(kafka: str, group: str, topic: str, offset: int, metadata: str = "") 
     with closing(offsets_client(KafkaAccess.of(kafka), group)) as client:
         committed_offsets(client, [TopicPartition(topic, 0)], 20.0)  # waits for the coordinator
         client.commit(offsets=[TopicPartition(topic, 0, offset, metadata)], asynchronous=False)
-
-
-def test_a_legacy_topic_starts_at_its_old_offset_until_the_task_group_has_one(kafka: str, topic_prefix: str) -> None:
-    tasks = tasks_topic(topic_prefix)
-    never, old, both = legacy_topics(topic_prefix)[:3]
-    for topic in (tasks, never, old, both):
-        fill(kafka, topic, 10)
-    for group, topic, offset in ((tasks, tasks, 1), (old, old, 4), (both, both, 4), (tasks, both, 7)):
-        commit(kafka, group, topic, offset)
-
-    with OpenRecords.of_cluster(kafka, topic_prefix, 20.0) as records:
-        spans = records.spans
-
-    assert len(spans) == 4 * PARTITIONS
-    assert {topic: span for (topic, _), span in spans.items() if span.stop} == {
-        tasks: Span(1, 10),
-        never: Span(0, 10),
-        old: Span(4, 10),
-        both: Span(7, 10),
-    }
 
 
 def test_tasks_that_the_committed_checkpoint_shows_as_finished_are_not_counted(kafka: str, topic_prefix: str) -> None:

@@ -9,12 +9,14 @@ import pytest
 
 from quorate import KeyService, NodeSettings, Unavailable
 from quorate.cluster.kafka.topics.topic_owner import TopicOwner
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
+from quorate.cluster.node.recovery.identity import agree_on_cluster_id
 from quorate.cluster.node.recovery.key_ceiling import CEILING_STEP, KEY_BASES, skip_keys_below
-from quorate.cluster.node.recovery.topics_owner import IDENTITY, IDENTITY_BITS, TopicOwnership
+from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.submitting.key_blocks import KeyBlocks
 
 
@@ -29,31 +31,36 @@ def parts(kafka: str, topic_prefix: str, tmp_path: Path):
         context = SimpleNamespace(
             settings=settings, ledger=ledger, orders=OrderTable(), others=OtherNodes(ledger), failed=failures.append
         )
-        ownership = TopicOwnership(context, producer, on_owned=lambda: None, on_caught_up=lambda _: None)
+        ownership = TopicOwnership(context, producer, TopicWatch(kafka))
         try:
             yield ledger, ownership
         finally:
-            ownership.stop()
-            ownership.leave()
+            ownership.heartbeat.stop()
             producer.stop()
     assert failures == []
+
+
+def start(ownership):
+    assert ownership.claim()
+    assert ownership.catch_up() is not None
+    ownership.confirm()
 
 
 def test_an_identity_on_disk_does_not_prove_that_the_takeover_has_finished(parts) -> None:
     ledger, ownership = parts
     # A node that was stopped during a takeover has stored the identity, but has not written the owner record.
-    ledger.bind(IDENTITY, ledger.reserve(1)[0], 1 << IDENTITY_BITS)
+    agree_on_cluster_id(ledger)
     with pytest.raises(Unavailable, match="does not own its Kafka topics yet"):
-        ownership.await_takeover(0.0)
+        ownership.gate.await_takeover(0.0)
     with pytest.raises(Unavailable, match="cannot tell whether key 500 was issued"):
-        ownership.await_keys([1, 500], 0.0)
-    ownership.start()
-    ownership.await_takeover(60.0)
+        ownership.gate.await_keys([1, 500], ledger.high_water(), 0.0)
+    start(ownership)
+    ownership.gate.await_takeover(60.0)
 
 
 def test_a_key_is_handed_out_only_below_the_ceiling_in_kafka(parts, kafka: str, topic_prefix: str) -> None:
     ledger, ownership = parts
-    ownership.start()
+    start(ownership)
     blocks, topic = KeyBlocks(ledger, ownership.gate), TopicOwner(kafka, topic_prefix)
     first = blocks.reserve(1, timeout_s=60.0)[0]
     ceiling = topic.read().ceiling

@@ -25,6 +25,7 @@ from quorate.cluster.local.dev_broker import DevBroker
 from quorate.cluster.node.delays.tier_consumer import TierConsumer
 from quorate.cluster.node.monitoring.health import health
 from quorate.cluster.node.results.floors import DELETED_FLOOR_KEY
+from quorate.cluster.node.results.result_reader import STAMP_FILE
 from quorate.cluster.node.topics.lost_orders import FILE_NAME
 from quorate.cluster.values.formats.commit_stamp import stamped_metadata
 from quorate.cluster.values.log.log_events import Opened, Progress
@@ -240,6 +241,29 @@ def test_order_and_debounce_keys_continue_after_the_topics_were_replaced_while_t
     client.resume("handler:doubled")
     assert client.options(order_key="account").submit("doubled", 2).result(WITHIN_S) == 4
     assert debounced.result(WITHIN_S) == 6
+
+
+def test_a_new_result_of_a_key_below_the_floor_is_not_reported_as_gone(
+    kafka: str, topic_prefix: str, tmp_path: Path, clusters: Clusters
+) -> None:
+    # Given keys that were issued before the results topic was replaced
+    cluster = clusters.start(1, HANDLERS, prefix=topic_prefix)
+    [node] = cluster.nodes
+    client = cluster.client
+    old_result, [key_of_none, *keys] = client.submit("doubled", 1), client.reserve(50)
+    until(lambda: old_result.status().state is TaskState.DONE and list(tmp_path.rglob(STAMP_FILE)), "it is stored")
+    cluster.kill(node["name"])
+    delete(kafka, [results_topic(topic_prefix)])
+    cluster.restart_node(node["name"], timeout_s=WITHIN_S)
+    cluster.up()  # waits until the node is ready
+    with pytest.raises(ResultGone):
+        old_result.result(WITHIN_S)
+    # When they are used now, then their results are returned
+    large = b"x" * 400_000  # so that the node sees the mark before it has read the result back
+    for key in keys:
+        assert client.options(key=key).submit("doubled", large).result(WITHIN_S) == 2 * large
+    # And so is None, which is usually not stored
+    assert client.options(key=key_of_none).submit("nothing").result(WITHIN_S) is None
 
 
 def has_floor(kafka: str) -> bool:

@@ -36,6 +36,7 @@ from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
 from quorate.cluster.kafka.queries.record_keys import read_record_keys
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, repair_topics
+from quorate.cluster.kafka.topics.topic_watch import TopicWatch
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.node.node import Node
@@ -45,6 +46,7 @@ from quorate.cluster.values.configuration.kafka_properties import kafka_access
 from quorate.cluster.values.errors import SettingsError, TaskDead, Unavailable
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import DeadFilter
+from quorate.cluster.watched_thread import WatchedThread
 from quorate.consensus import KeyService, make_node_certificate
 from tests import commands
 from tests.deleted_records import delete_below
@@ -202,13 +204,14 @@ def test_a_refused_login_does_not_switch_off_the_ownership_check(secured: Secure
     settings = NodeSettings(listen=listen, data_dir=tmp_path, kafka_properties=properties).checked()
     with KeyService(listen, [], tmp_path / "ledger") as ledger:
         context = SimpleNamespace(settings=settings, ledger=ledger, orders=None, others=None, failed=failures.append)
-        ownership = topics_owner.TopicOwnership(context, None, on_owned=lambda: None, on_caught_up=lambda _: None)
-        ownership.start()
+        ownership = topics_owner.TopicOwnership(context, None, TopicWatch(settings.kafka_access))
+        thread = WatchedThread("claim", ownership.claim, failures.append, ownership.stopping.set)
+        thread.start()
         until(
             lambda: caplog.text.count("refused to authenticate") > 1 or ownership.gate.is_owned.is_set(), "it retries"
         )
-        ownership.stop()
-        ownership.leave()
+        thread.stop()
+        ownership.heartbeat.stop()
     assert (ownership.gate.is_owned.is_set(), failures) == (False, [])
 
 

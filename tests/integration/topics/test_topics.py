@@ -14,11 +14,15 @@ from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # t
 from confluent_kafka.cimpl import NewTopic
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.queries.group_offsets import offsets_client
 from quorate.cluster.kafka.queries.lag import LagReader, TopicEnds
-from quorate.cluster.kafka.topics.topic_admin import RecordDeleter, ensure_topics, repair_topics, set_retention
-from quorate.cluster.kafka.topics.topic_partitions import add_partitions
+from quorate.cluster.kafka.topics.topic_admin import (
+    RecordDeleter,
+    add_partitions,
+    ensure_topics,
+    repair_topics,
+    set_retention,
+)
 from quorate.cluster.kafka.topics.topic_rules import SEGMENT_BYTES, unmet_settings, wanted_settings
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.dev_broker import DevBroker
@@ -142,22 +146,18 @@ def test_metadata_requests_do_not_auto_create_topics(topic_prefix: str, tmp_path
         broker.stop()
 
 
-def test_the_task_topic_gets_two_partitions_per_voter_and_legacy_topics_count_only_if_they_exist(
-    kafka: str, topic_prefix: str
-) -> None:
-    topic, legacy = tasks_topic(topic_prefix), legacy_topics(topic_prefix)[0]
-    ensure_topics(kafka, [topic, legacy], nodes=3)
+def test_the_task_topic_gets_two_partitions_per_voter(kafka: str, topic_prefix: str) -> None:
+    topic = tasks_topic(topic_prefix)
+    ensure_topics(kafka, [topic], nodes=3)
 
     def partitions() -> dict[str, int]:
         shown = json.loads(commands.run("topics", "--kafka", kafka, "--prefix", topic_prefix, "--json").stdout)
         return {one["topic"]: one["partitions"] for one in shown if not one["is_missing"]}
 
-    until(lambda: partitions() == {topic: 6, legacy: 6}, "the broker has both topics")
+    until(lambda: partitions() == {topic: 6}, "the broker has the topic")
     for _ in range(2):
         add_partitions(kafka, [topic], nodes=7)
-    until(lambda: partitions() == {topic: 24, legacy: 6}, "the task topic has grown")
-    printed = commands.output_of("topics", "--kafka", kafka, "--prefix", topic_prefix, "--commands")
-    assert [name for name in legacy_topics(topic_prefix) if name in printed] == []
+    until(lambda: partitions() == {topic: 24}, "the task topic has grown")
 
 
 def test_deleting_committed_records_does_not_change_the_lag(kafka: str, topic_prefix: str) -> None:

@@ -9,11 +9,10 @@ from pathlib import Path
 
 import psutil
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource
 
 from quorate.cluster.client.client import Client
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.kafka.queries.group_offsets import committed_offsets, offsets_client
 from quorate.cluster.kafka.queries.search import open_search
 from quorate.cluster.kafka.topics.heartbeat import Heartbeat, has_heartbeat
@@ -84,16 +83,6 @@ def test_the_heartbeat_lists_each_node_until_it_stops(kafka: str, topic_prefix: 
         until(lambda: listed() == 0, "the last node has removed itself")
     assert not has_heartbeat(kafka, topic_prefix, RUNNING_S)
     assert failures == []
-
-
-def test_a_node_of_an_earlier_version_counts_as_a_group_member(kafka: str, topic_prefix: str) -> None:
-    topic, owner = legacy_topics(topic_prefix)[0], TopicOwner(kafka, topic_prefix)
-    ensure_topics(kafka, [topic, owner.topic, tasks_topic(topic_prefix)])
-    with closing(Consumer({"bootstrap.servers": kafka, "group.id": topic})) as member:
-        member.subscribe([topic])
-        until(lambda: (member.poll(0.1), member.assignment())[1], "the consumer has joined")
-        assert owner.is_in_use(1.0)
-    assert not owner.is_in_use(WITHIN_S)
 
 
 def test_a_second_cluster_gets_the_topics_only_when_the_owner_is_stopped_and_named(

@@ -356,8 +356,10 @@ def test_handlers_and_lanes_are_limited_and_paused(page: Page, shop: Shop) -> No
     expect(page.get_by_text("Lane io-long is paused.")).to_be_visible()
     show(page, shop, "limits")
     page.get_by_role("row").filter(has_text="lane:io-long").get_by_role("button", name="Resume").click()
-    page.get_by_role("row").filter(has_text="limited to 3").get_by_role("button", name="Clear").click()
+    # The pause's row and its alert disappear separately. Each moves the next button, and a click would miss it.
     expect(page.get_by_role("button", name="Resume")).to_have_count(0)
+    expect(page.get_by_text("Lane io-long is paused.")).to_have_count(0)
+    page.get_by_role("row").filter(has_text="limited to 3").get_by_role("button", name="Clear").click()
     until(lambda: shop.client.limits().numbers == (), "the limit is cleared")
     page.get_by_label("Subject").fill("rate:absent")
     page.get_by_role("spinbutton", name="Limit").fill("300")

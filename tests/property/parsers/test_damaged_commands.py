@@ -7,12 +7,11 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from quorate.cluster.compat import legacy_limits
 from quorate.cluster.node.all_tables import new_tables
 from quorate.cluster.node.cancels import cancels_table as cancels
 from quorate.cluster.node.handlers import labels_table as labels
-from quorate.cluster.node.limits import limit_commands, limit_pauses
-from quorate.cluster.node.members.cluster_version import switch_command
+from quorate.cluster.node.limits import legacy_limits, limit_commands, limit_pauses
+from quorate.cluster.node.members import cluster_version
 from quorate.cluster.node.ordering import bursts, task_order
 from quorate.cluster.node.partitions import partitions_table as partitions
 from quorate.cluster.node.permits import permits_table
@@ -48,7 +47,7 @@ COMMANDS: dict[str, list[Any]] = {
     "learn": [labels.OPCODE, "learn", "n", [["h", "", "io-short", "why", 0.1, 0.2, 0.01, 5]]],
     "forget": labels.forget(["n"]),
     "old limit": [legacy_limits.OPCODE, "set", "handler:h", 3, "who"],
-    "switch": switch_command(),
+    "version": [cluster_version.OPCODE, cluster_version.CLUSTER_VERSION],
     "limit": [limit_commands.OPCODE, "set", "rate", "h", 60, "", "who"],
     "rename": [limit_commands.OPCODE, "rename", "handler", "h", None, "g", "who"],
     "named limit": [limit_commands.LIMIT_OR_TENANT_OPCODE, "set", "limit", "tokens/acme", 60, "", "who"],

@@ -25,6 +25,7 @@ from quorate.cluster.values.formats import checkpoint, envelope, log_record
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.deletion_record import decode_deletions, summary
+from quorate.cluster.values.formats.log_record import from_legacy_topic
 from quorate.cluster.values.formats.owner_record import owner_of
 from quorate.executor.retries import MISFIT
 from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
@@ -80,14 +81,11 @@ def read_in_bulk(value: bytes) -> object:
     return columns
 
 
-def read_log(topic: str) -> Callable[[bytes], object]:
-    def read(value: bytes) -> object:
-        groups = log_record.group_records(topic, [5, 6], [b"a", b"b"], [value, logged(QUEUE)])
-        expected = [6] if log_record.is_checkpoint(value) else [5, 6]
-        assert sorted(offset for group in groups for offset in group.offsets) == expected, "no record may be lost"
-        return groups[0].queue.handler
-
-    return read
+def read_log(value: bytes) -> object:
+    groups = log_record.group_records([5, 6], [b"a", b"b"], [value, logged(QUEUE)])
+    expected = [6] if log_record.is_checkpoint(value) else [5, 6]
+    assert sorted(offset for group in groups for offset in group.offsets) == expected, "no record may be lost"
+    return groups[0].queue.handler
 
 
 def read_checkpoint(content: bytes) -> object:
@@ -128,8 +126,10 @@ FORMATS = {
     "envelope 2": Format(TASK, after(envelope.HEAD), read_task, RECORD),
     "envelope 4": Format([*TASK, OPTIONS], after(envelope.HEAD_WITH_DUTIES), read_task, RECORD),
     "envelopes in bulk": Format(TASK, after(envelope.HEAD), read_in_bulk),
-    "header": Format(QUEUE, logged, read_log("q.tasks")),
-    "parked": Format(["q.io-short.high", ENVELOPE], PLAIN, read_log("q.parked")),
+    "header": Format(QUEUE, logged, read_log),
+    "parked": Format(
+        ["q.io-short.high", ENVELOPE], PLAIN, lambda value: read_log(from_legacy_topic("q.parked", value))
+    ),
     "checkpoint": Format(CONTENT, PLAIN, read_checkpoint, RECORD),
     "checkpoint piece": Format([7, 0, 1, zlib.compress(PLAIN(CONTENT))], after(checkpoint.HEAD), read_piece, RECORD),
     "delayed": Format([1_700_000_000_000, "due", ENVELOPE], after(b"QD\x02"), decode_delayed, RECORD),

@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import random
-import subprocess
-import sys
-from pathlib import Path
 
 import pytest
 from hypothesis import given
@@ -21,7 +18,6 @@ from quorate.cluster.values.formats.history_block import (
     encode_block,
     encode_blocks,
 )
-from tests.chaos.upgrades.versioned_node import unpack_release
 
 NUMBERS = st.integers(0, 2**39)
 WORDS = st.text(max_size=9)
@@ -67,18 +63,10 @@ def test_what_is_written_is_read(runs: list[EndedRun], left_out: int) -> None:
     assert set(block.handlers) == {run.handler for run in runs}
 
 
-def test_tenants_are_stored_in_a_way_that_0_4_can_read(tmp_path: Path) -> None:
+def test_tenants_are_stored() -> None:
     runs = [EndedRun(key, "mail", "", "done", 1, T, T, tenant=name) for key, name in enumerate(("a", "", "b"), 1)]
     block = encode_block("n1", runs)
     assert decode_block(block).runs() == runs
-    program = (
-        "import sys; from quorate.cluster.values.formats import history_block as old\n"
-        "assert old.__file__.startswith(sys.argv[1])\n"
-        "print([run.key for run in old.decode_block(bytes.fromhex(sys.argv[2])).runs()])"
-    )
-    released = unpack_release("0.4", tmp_path)
-    words = [sys.executable, "-c", program, str(released), block.hex()]
-    assert subprocess.check_output(words, cwd=released, text=True) == "[1, 2, 3]\n"
 
 
 def test_what_is_too_much_for_a_message_is_told_in_several() -> None:

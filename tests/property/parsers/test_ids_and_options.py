@@ -16,7 +16,7 @@ from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.envelope import KEY_MAX, decode_key, decode_keys, encode_key
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.log.records import parse_place
-from quorate.cluster.values.task_ids import SALT_BITS, parse_key, parse_salt, uuid_of
+from quorate.cluster.values.task_ids import parse_key, uuid_of
 from quorate.cluster.web.api.requests import parse_flag
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers import guarantee
@@ -34,7 +34,6 @@ PARSERS: list[tuple[str, Callable[[str], object], tuple[type[Exception], ...]]] 
     ("true", parse_kill, (Refused,)),
     ("4097", parse_key, ()),
     (uuid_of(4097), parse_key, ()),
-    (uuid_of(4097), parse_salt, ()),
     ("3:70", parse_place, ()),
     ('[1, {"a": 2}]', parse_arguments, (Refused,)),
     ("at-most-once", parse_guarantee, (Refused,)),
@@ -44,10 +43,9 @@ PARSERS: list[tuple[str, Callable[[str], object], tuple[type[Exception], ...]]] 
 ]
 
 
-@given(st.integers(1, KEY_MAX), st.integers(0, 2**SALT_BITS - 1))
+@given(st.integers(1, KEY_MAX), st.integers(0, 2**56 - 1))
 def test_ids_and_arguments_round_trip(key: int, salt: int) -> None:
     assert parse_key(str(key)) == parse_key(uuid_of(key, salt)) == decode_key(encode_key(key)) == key
-    assert parse_salt(uuid_of(key, salt)) == salt
     assert parse_place(f"{key % 1000}:{salt}") == (key % 1000, salt)
     assert parse_arguments(json.dumps([key, {"salt": salt}])) == [key, {"salt": salt}]
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import astuple
 from typing import Any
 
 import msgpack
 from hypothesis import example, given
 from hypothesis import strategies as st
+from msgspec.structs import astuple
 
 from quorate.executor import encode_value
 from quorate.executor.engine.check_outcome import check_outcome

@@ -13,10 +13,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from quorate.cluster.compat import legacy_limits
+from quorate.cluster.node.limits import legacy_limits
 from quorate.cluster.node.limits.limit_commands import Change, Kind, Subject, Verb, parse_change
 from quorate.cluster.node.limits.limits_table import SUBJECTS_MAX, LimitsState, changed
-from quorate.cluster.node.limits.limits_view import limits_view
+from quorate.cluster.node.monitoring.views import limits_view
 from tests.chaos.upgrades.versioned_node import unpack_release
 from tests.property.tables import released_limits
 from tests.property.tables.released_limits import replay

@@ -57,9 +57,8 @@ LAYERS: tuple[tuple[str, ...], ...] = (
     # The thread that owns all runners, and its public interface.
     ("executor/engine/owner_commands.py", "executor/engine/submitted_runs.py"),
     ("executor/engine/owner_thread.py",),
-    ("executor/engine/task_calls.py", "executor/engine/control_calls.py", "executor/engine/report_calls.py"),
     ("executor/engine/executor.py",),
-    ("executor/rpc/", "executor/languages.py", "executor/worker_process.py"),
+    ("executor/rpc/", "executor/languages.py"),
     ("executor/__init__.py", "executor/internal_api.py"),
 )
 
@@ -78,8 +77,6 @@ CORES: tuple[str, ...] = (
     "executor/running/ipc/worker_spec.py",
     "executor/running/remote_workers/remote_session.py",
     "executor/running/remote_workers/wire.py",
-    "executor/rpc/unacknowledged.py",
-    "executor/rpc/worker_session.py",
     "executor/running/runners/messages.py",
     "executor/running/runners/exit_statuses.py",
 )

@@ -13,12 +13,13 @@ from tests.unit.architecture.source_tree import FILES, ROOT
 
 # The start of `file:name` for declarations that only a library or an application uses.
 USED_ELSEWHERE = (
-    *(
-        "cluster/compat/celery_imitation/",
-        "cluster/django_tasks/backend.py",
-        "cluster/outbox/django_app/",
-    ),  # Celery's and Django's API
+    *("cluster/django_tasks/backend.py", "cluster/outbox/django_app/"),  # Django's API
+    "cluster/celery_apps/imitation_calls.py:stored_result",  # applications call it
     *("cluster/celery_apps/transport.py", "cluster/celery_apps/worker.py:on_"),  # Kombu and Celery
+    "cluster/celery_apps/task_runs.py:apply_async",  # the pool of Celery's `Request`
+    "executor/running/remote_workers/listener.py:CountWorkers",  # gRPC
+    "executor/running/worker_process/saved_modules.py:get_code",  # importlib
+    "executor/values/task.py:LOW",  # arrives as a number
     "cluster/celery_apps/consumer/boot_step.py",  # Celery loads it by name
     *("consensus/raft/library.py", "consensus/storage/journal.py"),  # pysyncobj
     *("executor/checks/email_check.py:_create_socket", "executor/checks/http_check.py:http"),  # imaplib and urllib
@@ -29,7 +30,7 @@ USED_ELSEWHERE = (
         "executor/running/worker_process/reporting/task_log.py:emit",
         "cluster/celery_apps/consumer/connector.py:emit",
     ),  # logging
-    *("executor/engine/report_calls.py:zygote_pid", "cluster/local/local_cluster.py:await_end"),  # released
+    "cluster/local/local_cluster.py:await_end",  # the tests and the benchmarks
     "cluster/cli/deployment/chaos.py:ONE",  # a value of an option
 )
 

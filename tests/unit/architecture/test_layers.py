@@ -11,14 +11,10 @@ TABLES = {"cluster": layers_cluster, "consensus": layers_consensus, "executor": 
 IMPURE = {"asyncio", "logging", "os", "random", "secrets", "socket", "subprocess", "threading", "time"}
 MAY_IMPORT = {"consensus": {"consensus"}, "executor": {"executor"}, "cluster": {"cluster", "consensus", "executor"}}
 INSIDE = [file for file in FILES if file.split("/")[0] in TABLES and not file.endswith(PACKAGE_INIT)]
-USES_RANDOMNESS = (
-    "cluster/values/formats/separator.py"  # draws one random value at import, for a reason given in that file
-)
 
 
 def layer_of(file: str) -> tuple[int, str]:
     """Return the file's layer number and the longest matching entry of the layer table."""
-    file = layers_cluster.COMPAT_LAYERS.get(file, file)
     table = TABLES[file.split("/")[0]].LAYERS
     fitting = [(number, entry) for number, entries in enumerate(table) for entry in entries if file.startswith(entry)]
     assert fitting, f"{file} is in no layer: add it to the table"
@@ -61,7 +57,6 @@ def test_a_core_has_no_clock_randomness_or_io(file: str) -> None:
     """This includes everything that it imports."""
     reached, found = {file}, [file]
     for each in found:
-        impure = libraries(each) & IMPURE
-        assert impure == ({"secrets"} if each == USES_RANDOMNESS else set()), f"{file} reaches {each}"
+        assert not libraries(each) & IMPURE, f"{file} reaches {each}"
         found += own_imports(each) - reached
         reached |= own_imports(each)

@@ -21,7 +21,7 @@ NEEDS_DJANGO = {"quorate.django_tasks"}
 def exported_exceptions() -> set[type[BaseException]]:
     """Return the exception classes in the `__all__` of `quorate` and of its modules and packages."""
     paths = {module.name for module in iter_modules(quorate.__path__, "quorate.")} - NEEDS_DJANGO
-    paths |= {"quorate", "quorate.executor.checks", "quorate.celery.exceptions"}
+    paths |= {"quorate", "quorate.executor.checks"}
     modules = map(import_module, sorted(paths))
     values = [getattr(module, name) for module in modules for name in getattr(module, "__all__", ())]
     classes = {value for value in values if isinstance(value, type)}
@@ -30,7 +30,7 @@ def exported_exceptions() -> set[type[BaseException]]:
 
 def test_every_public_error_derives_from_the_root() -> None:
     errors = {each for each in exported_exceptions() if issubclass(each, Exception)}
-    assert {each.__name__ for each in errors} >= {"TaskDead", "NoQuorum", "ExecutorFull", "CeleryError"}
+    assert {each.__name__ for each in errors} >= {"TaskDead", "NoQuorum", "ExecutorFull"}
     assert [each for each in errors if not issubclass(each, quorate.QuorateBaseError)] == []
 
 

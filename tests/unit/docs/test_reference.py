@@ -65,9 +65,7 @@ def test_every_exported_name_is_in_the_reference() -> None:
     assert exported - set(public_api().values()) == {"quorate.checks", "quorate.testing"}
 
 
-@pytest.mark.parametrize(
-    "text", ["internal use", "Client.move", "finish_upgrade", "finish-upgrade", "add_made", "to_fields", ".conclude"]
-)
+@pytest.mark.parametrize("text", ["internal use", "Client.move", "add_made", "to_fields", ".conclude"])
 def test_internal_members_are_left_out(generated: dict[str, str], text: str) -> None:
     assert [name for name, page in generated.items() if text in page] == []
 
@@ -100,7 +98,7 @@ def test_every_environment_variable_in_the_source_is_listed(generated: dict[str,
     files = [file for package in ("cluster", "consensus", "executor") for file in (ROOT / package).rglob("*.py")]
     source = "".join(file.read_text(encoding="utf-8") for file in files if "chaos" not in file.relative_to(ROOT).parts)
     listed = set(re.findall(r"QUORATE_[A-Z_]+", generated["settings.md"]))
-    assert set(re.findall(r'"(QUORATE_[A-Z_]+)"', source)) - listed == set()
+    assert set(re.findall(r'"(QUORATE_[A-Z_]+)"', source)) - listed == {"QUORATE_CELERY_ALIAS"}  # only refused
 
 
 def test_the_pages_contain_nothing_from_this_machine(generated: dict[str, str]) -> None:

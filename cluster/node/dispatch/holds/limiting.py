@@ -20,7 +20,7 @@ from quorate.cluster.node.dispatch.holds.hold import Hold
 from quorate.cluster.node.dispatch.instructions import Ledger, NodeState
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.permits.account import Take
-from quorate.cluster.node.permits.limit_reasons import UPGRADE, detailed_reason, reason_of
+from quorate.cluster.node.permits.limit_reasons import detailed_reason, reason_of
 from quorate.cluster.node.permits.needs import Need, needs_of
 from quorate.cluster.node.permits.permits_table import count_fitting
 from quorate.cluster.node.permits.waiters import ReservedTask, Waiter, Waiters
@@ -84,7 +84,7 @@ class Limiting(Hold):
     def reason(self, queue: QueueId) -> Reason | None:
         if (waiter := self._waiter_before(queue)) is not None:
             return reason_of(self._account, waiter.need, waiter.queue.tenant, self._node.rules, self._wall_ms)
-        return UPGRADE if not self._node.may_use_permits() and self.applies_to(queue) else None
+        return None
 
     def explain(self, queue: QueueId, wall_ms: int) -> Reason | None:
         rules = self._node.rules
@@ -95,10 +95,10 @@ class Limiting(Hold):
         return self.reason(queue)
 
     def blocks(self, queue: QueueId) -> bool:
-        return queue.handler in self._waiters.blocking or (self.applies_to(queue) and not self._may_use_ledger())
+        return queue.handler in self._waiters.blocking or (self.applies_to(queue) and not self._account.session)
 
     def allow(self, queue: QueueId, wanted: int, now: float, wall_ms: int) -> int:
-        if not (self.applies_to(queue) and self._may_use_ledger()):
+        if not (self.applies_to(queue) and self._account.session):
             return wanted
         if (waiter := self._waiters.of(queue)) is not self._served:
             assert waiter is not None, "only the queue of a waiter is served"
@@ -147,7 +147,7 @@ class Limiting(Hold):
         queue = records.origin.queue
         waiter, needs = self._waiters.of(queue), self._needs(queue)
         is_next = self._waiters.blocking.get(queue.handler, waiter) is waiter and (waiter is None or waiter.is_ready)
-        if not (is_next and self._may_use_ledger()):  # a loan may have been asked for before the limit was full or set
+        if not (is_next and self._account.session):  # a loan may have been asked for before the limit was full or set
             return 0
         is_weighted, count = any(need.limit.weighted for need in needs), len(records.offsets)
         costs = [_cost(envelope_or_none(value)) for value in records.values] if is_weighted else [1] * count
@@ -251,9 +251,6 @@ class Limiting(Hold):
             or self._ledger.executed([task.key])[0]
         )
 
-    def _may_use_ledger(self) -> bool:
-        return bool(self._account.session) and self._node.may_use_permits()
-
     def _waiter_before(self, queue: QueueId) -> Waiter | None:
         """Return the waiter that the queue is held back for, unless it is ready and only lacks a worker."""
         for waiter in (self._waiters.of(queue), self._waiters.blocking.get(queue.handler)):
@@ -262,7 +259,7 @@ class Limiting(Hold):
         return None
 
     def _full_tenant_limit(self, queue: QueueId, wall_ms: int) -> Need | None:
-        if not (queue.tenant and self.applies_to(queue) and self._may_use_ledger()):
+        if not (queue.tenant and self.applies_to(queue) and self._account.session):
             return None
         own = (need for need in self._needs(queue) if need.limit.scope == TENANT)
         return next((need for need in own if self._account.free(need, wall_ms) < 1), None)

@@ -10,39 +10,51 @@ later versions can add both.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any
 
-import msgpack
+from msgpack import Unpacker, UnpackException
+from msgspec import Meta, Struct, msgpack
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.log_record import decode_queue
+from quorate.cluster.values.formats.unpacking import DECODE_ERRORS
 from quorate.cluster.values.log.queues import QueueId
 
 COUNT_MAX = 2**63 - 1  # as for Kafka's offsets
-_LOAN_TAG = bytes(msgpack.packb("Loan"))
+_LOAN_TAG = msgpack.encode("Loan")
 STATUS_EVERY_S = 0.5  # how often `Offers` and `Holding` are repeated
 SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is over
 
+Count = Annotated[int, Meta(ge=0, le=COUNT_MAX)]
+if TYPE_CHECKING:
+    _Queue = QueueId
+else:
+    _Queue = Any  # `decode_queue` reads it, because msgspec would refuse the fields that a later version adds
 
-class Offers(NamedTuple):
+
+class _Message(Struct, array_like=True, frozen=True, tag=True):
+    """A message, whose tag is the name of its class."""
+
+
+class Offers(_Message, frozen=True):
     """An owner's list of queues with waiting tasks, and their counts. It replaces the owner's previous offers.
 
     `failed_calls` has each handler and kind whose next task comes from a failed batch, and must not wait for another.
     """
 
-    queues: Sequence[tuple[QueueId, int]]
+    queues: Sequence[tuple[_Queue, Count]]
     failed_calls: Sequence[tuple[str, str]] = ()
 
 
-class Ask(NamedTuple):
+class Ask(_Message, frozen=True):
     """A borrower's request for up to `tasks` tasks. `number` identifies the loan."""
 
     number: int
-    queue: QueueId
-    tasks: int
+    queue: _Queue
+    tasks: Annotated[int, Meta(gt=0)]
 
 
-class Loan(NamedTuple):
+class Loan(_Message, frozen=True):
     """An owner's answer to an `Ask`, possibly without any task.
 
     `remaining` is the number of tasks in the queue that can still be asked for. `offsets`, `keys` and `values` describe
@@ -52,105 +64,72 @@ class Loan(NamedTuple):
     the first task was stored. An empty loan `is_pending` if the owner is still reading the queue's tasks from Kafka.
     """
 
-    number: int
-    remaining: int
+    number: Count
+    remaining: Count
     topic: str = ""
-    partition: int = 0
-    offsets: Sequence[int] = ()
+    partition: Count = 0
+    offsets: Sequence[Count] = ()
     keys: Sequence[bytes] = ()
     values: Sequence[bytes] = ()
-    suspect_below: int = 0
-    waited_ms: int = 0
+    suspect_below: Count = 0
+    waited_ms: Count = 0
     is_pending: bool = False
 
 
-class Settle(NamedTuple):
+class Settle(_Message, frozen=True):
     """A borrower's report of the offsets in a loan that it has finished or is giving back."""
 
     number: int
-    finished: Sequence[int]
-    returned: Sequence[int]
+    finished: Sequence[Count]
+    returned: Sequence[Count]
 
 
-class Holding(NamedTuple):
+class Holding(_Message, frozen=True):
     """A borrower's list of the loans that are still in progress."""
 
-    numbers: Sequence[int]
+    numbers: Sequence[Count]
 
 
-class Awaited(NamedTuple):
+class Awaited(_Message, frozen=True):
     """Any node's notice of the tasks and the handlers that are waited for (`flow/gathering.py`)."""
 
-    keys: Sequence[int]
+    keys: Sequence[Count]
     handlers: Sequence[str] = ()
 
 
 Message = Offers | Ask | Loan | Settle | Holding | Awaited
 
 
+_MESSAGE: msgpack.Decoder[Message] = msgpack.Decoder(Message)
+
+
 def encode_message(message: Message) -> bytes:
-    return bytes(msgpack.packb([type(message).__name__, *message]))
+    return msgpack.encode(message)
 
 
 def loan_number(data: bytes) -> int | None:
     """Return the number of an encoded `Loan` without decoding its records, or None for any other message."""
     if not data.startswith(_LOAN_TAG, 1):  # after the array's header
         return None
-    fields = msgpack.Unpacker()
+    fields = Unpacker()  # unlike msgspec, it can stop after one value
     fields.feed(data[(start := 1 + len(_LOAN_TAG)) : start + 9])
     try:
         return number if isinstance(number := fields.unpack(), int) else None
-    except (ValueError, msgpack.UnpackException):
+    except (ValueError, UnpackException):
         return None
 
 
 def decode_message(data: bytes) -> Message | None:
     """Return the message, or None if it is damaged or unknown."""
     try:
-        return _message(msgpack.unpackb(data))
-    except (RecordError, ValueError, TypeError, msgpack.UnpackException):
+        match message := _MESSAGE.decode(data):
+            case Offers(queues=queues, failed_calls=failed_calls):
+                return Offers([(decode_queue(queue), tasks) for queue, tasks in queues], tuple(failed_calls))
+            case Ask(number=number, queue=queue, tasks=tasks):
+                return Ask(number, decode_queue(queue), tasks)
+            case Loan(offsets=offsets, keys=keys, values=values):
+                if len(keys) != len(offsets) or len(values) not in (0, len(keys)) or [*offsets] != sorted({*offsets}):
+                    return None
+    except (RecordError, *DECODE_ERRORS):
         return None
-
-
-def _message(fields: Any) -> Message | None:
-    match fields:
-        case ["Offers", list(rows), *more]:
-            offers = [(decode_queue(queue), tasks) for queue, tasks in rows]
-            failed_calls = tuple((str(handler), str(kind)) for handler, kind in (more[0] if more else ()))
-            return Offers(offers, failed_calls) if _are_counts([tasks for _, tasks in offers]) else None
-        case ["Ask", int(number), queue, int(tasks), *_] if tasks > 0:
-            return Ask(number, decode_queue(queue), tasks)
-        case [
-            "Loan",
-            number,
-            remaining,
-            str(topic),
-            partition,
-            offsets,
-            list(keys),
-            list(values),
-            below,
-            waited,
-            *more,
-        ]:
-            has_valid_numbers = _are_counts(offsets) and _are_counts([number, remaining, partition, below, waited])
-            is_complete = has_valid_numbers and len(keys) == len(offsets) and len(values) in (0, len(keys))
-            if is_complete and offsets == sorted(set(offsets)) and {*map(type, keys + values)} <= {bytes}:
-                return Loan(
-                    number, remaining, topic, partition, offsets, keys, values, below, waited, more[:1] == [True]
-                )
-        case ["Settle", int(number), finished, returned, *_] if _are_counts(finished) and _are_counts(returned):
-            return Settle(number, finished, returned)
-        case ["Holding", numbers, *_] if _are_counts(numbers):
-            return Holding(numbers)
-        case ["Awaited", keys, list(handlers), *_] if _are_counts(keys) and {*map(type, handlers)} <= {str}:
-            return Awaited(keys, handlers)
-        case ["Awaited", keys, *_] if _are_counts(keys):
-            return Awaited(keys)
-    return None
-
-
-def _are_counts(numbers: Any) -> bool:
-    """Return whether `numbers` is a list of integers from 0 to `COUNT_MAX`."""
-    are_integers = isinstance(numbers, list) and {*map(type, numbers)} <= {int}
-    return are_integers and min(numbers, default=0) >= 0 and max(numbers, default=0) <= COUNT_MAX
+    return message

@@ -13,7 +13,6 @@ import math
 from collections.abc import Generator
 from dataclasses import dataclass
 
-from quorate.cluster.compat.legacy_partitions import task_topic_numbers
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.ordering import Ordering
@@ -38,7 +37,7 @@ class _Tally:
 def summarize(index: Index, parked: ParkedRecords, ordering: Ordering) -> Generator[int, None, IndexSummary]:
     """Count the unfinished tasks by handler and kind, and estimate their memory."""
     partitions = index.partitions.values()
-    read_to_end = task_topic_numbers(each.id for each in partitions if each.position >= each.end)
+    read_to_end = [each.id.number for each in partitions if each.position >= each.end]
     tallies: dict[tuple[str, str], _Tally] = {}
     in_doubt = parked.in_doubt()
     for subqueue in list(index.subqueues()):

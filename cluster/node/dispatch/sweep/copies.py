@@ -11,7 +11,6 @@ from collections.abc import Iterable, Sequence
 
 from pyroaring import BitMap64
 
-from quorate.cluster.compat.legacy_partitions import partition_for_copy
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import AddInstruction, Copy
 from quorate.cluster.node.dispatch.ordering import Ordering
@@ -46,7 +45,7 @@ class Copies:
     ) -> None:
         """Replace these records with `values`."""
         self._offsets.setdefault(origin.assignment, BitMap64()).update(offsets)
-        self._instruct(Copy(origin, offsets, keys, values, partition_for_copy(origin)))
+        self._instruct(Copy(origin, offsets, keys, values))
 
     def needs_copy(self, copy: Copy, position: int) -> bool:
         """Return whether to write this record of `copy`. It is given up once the original is finished or not owned."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 
-from quorate.cluster.compat.legacy_partitions import can_copy_forward
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.index.partition import Partition
 from quorate.cluster.node.dispatch.index.subqueue import Subqueue
@@ -48,7 +47,7 @@ class CopyForward:
             return 0
         waited_s = now - noted_at
         _, shortest_wait_s = COPY_AFTER[0]
-        if waited_s < shortest_wait_s or not can_copy_forward(partition.id):
+        if waited_s < shortest_wait_s:
             return 0
         finished_bytes = partition.finished_bytes()
         if finished_bytes <= partition.live_bytes() or not any(

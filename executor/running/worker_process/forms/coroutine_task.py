@@ -3,9 +3,11 @@
 `run` looks up the handler, starts its timeout and awaits it. `interrupt` cancels the handler after a timeout or a
 cancellation request. Finally, `send_result` reports the return value or the exception to the node.
 
-The handler's coroutine is awaited through a wrapper from `steps.py`. If the handler calls `fork`, the wrapper makes the
-child process exit, so that the child cannot act as the worker. For a sample of the runs, the wrapper also measures the
-handler's cost. Measuring every run would be too slow.
+The handler's coroutine is awaited through a wrapper that drives it step by step. A *step* is the code that runs between
+two suspensions, and a long one blocks all other coroutines. If the handler calls `fork`, the wrapper makes the child
+process exit, so that the child cannot act as the worker (`GuardedCoroutine`). For a sample of the runs, it also
+measures the handler's cost (`MeasuredCoroutine`). All coroutines of a loop share one thread, so the thread's CPU clock
+must be read around each step, which would be too slow for every run.
 """
 
 from __future__ import annotations
@@ -13,12 +15,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Generator
 from dataclasses import dataclass
+from typing import Any
 
 from quorate.executor.handlers.context import Context
 from quorate.executor.running.worker_process.calls import HandlerCall, Interrupt, InvalidCall
-from quorate.executor.running.worker_process.forms.steps import GuardedCoroutine, MeasuredCoroutine
+from quorate.executor.running.worker_process.fork_guard import ForkGuard
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
 from quorate.executor.running.worker_process.services import POLL_S, WorkerServices
@@ -183,3 +186,82 @@ class CoroutineTask:
         else:
             interrupt = self.interrupted if isinstance(self._error, asyncio.CancelledError) else None
             results.fail(self.number, self.fields, self.call, self._error, interrupt, sample, output)
+
+
+class GuardedCoroutine:
+    """An awaitable that runs a coroutine without measuring it.
+
+    If the coroutine calls `fork`, the child process exits at the end of that step, so that it cannot act as the worker.
+    """
+
+    __slots__ = ("_coroutine", "_fork_guard")
+
+    def __init__(self, coroutine: Coroutine[Any, Any, Any], fork_guard: ForkGuard) -> None:
+        self._coroutine = coroutine
+        self._fork_guard = fork_guard
+
+    def __await__(self) -> Generator[Any, Any, Any]:
+        return self
+
+    def __iter__(self) -> GuardedCoroutine:
+        return self
+
+    def __next__(self) -> Any:
+        try:
+            return self._coroutine.send(None)
+        finally:
+            if self._fork_guard.is_child:
+                self._fork_guard.exit_child()
+
+    def send(self, value: Any) -> Any:
+        return self._step(self._coroutine.send, value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._step(self._coroutine.throw, *error)
+
+    def close(self) -> None:
+        self._coroutine.close()
+
+    def _step(self, step: Callable[..., Any], *args: Any) -> Any:
+        try:
+            return step(*args)
+        finally:
+            if self._fork_guard.is_child:
+                self._fork_guard.exit_child()
+
+
+class MeasuredCoroutine(GuardedCoroutine):
+    """A wrapper that also reads the clocks around each step.
+
+    `wall_s` is the time from the start of the first step to the end of the last. `longest_s` is the longest step,
+    excluding its wait for a core. `cpu_s` and `run_queue_s` (the wait for a core) are sums over all steps.
+    """
+
+    __slots__ = ("_clocks", "_started_s", "cpu_s", "longest_s", "run_queue_s", "wall_s")
+
+    def __init__(self, coroutine: Coroutine[Any, Any, Any], fork_guard: ForkGuard, clocks: ThreadClocks) -> None:
+        super().__init__(coroutine, fork_guard)
+        self.cpu_s = 0.0
+        self.run_queue_s = 0.0
+        self.longest_s = 0.0
+        self.wall_s = 0.0
+        self._clocks = clocks
+        self._started_s: float | None = None
+
+    def __next__(self) -> Any:
+        return self._step(self._coroutine.send, None)
+
+    def _step(self, step: Callable[..., Any], *args: Any) -> Any:
+        start = self._clocks.begin()
+        if self._started_s is None:
+            self._started_s = start.wall_s
+        try:
+            return step(*args)
+        finally:
+            if self._fork_guard.is_child:
+                self._fork_guard.exit_child()
+            wall_s, cpu_s, run_queue_s = self._clocks.since(start)
+            self.cpu_s += cpu_s
+            self.run_queue_s += run_queue_s
+            self.longest_s = max(self.longest_s, wall_s - run_queue_s)
+            self.wall_s = start.wall_s + wall_s - self._started_s

@@ -20,6 +20,7 @@ import faulthandler
 import heapq
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from typing import Any
@@ -29,16 +30,17 @@ from quorate.executor.running.ipc.receiving import receive_bytes
 from quorate.executor.running.ipc.slot_table import SLOTS_MAX
 from quorate.executor.running.worker_process.calls import Interrupt
 from quorate.executor.running.worker_process.forms.coroutine_task import CoroutineTask, LoopServices
-from quorate.executor.running.worker_process.forms.start_pace import StartPace
 from quorate.executor.running.worker_process.forms.task_inbox import TaskInbox
 from quorate.executor.running.worker_process.lazy_results import awaited
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
 from quorate.executor.running.worker_process.services import WorkerServices, variables_for
+from quorate.executor.values.task import Task
 
 TICK_S = 0.5
 STUCK_S = 5.0
 UNKNOWN_TASK = -1  # the loop is blocked by a callback, or by an asyncio task that a handler has created
+ITERATION_S = 0.02  # the time that the first steps of one iteration should take together
 
 
 class LoopForm:
@@ -213,3 +215,45 @@ class LoopForm:
         self._services.abandon(task.fields)
         self._results.abandon(task.number, task.fields, task.call, task.interrupted, task.blocker, task.capture.take())
         self._flush_soon()
+
+
+class StartPace:
+    """Takes tasks from the inbox in groups, and measures their first steps. `resume` is called after each group.
+
+    A task's first step may block briefly, for example to create an HTTP client. Hundreds of such steps in one iteration
+    of the event loop would stall the running tasks for so long that the loop would count as hung.
+    """
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, inbox: TaskInbox, resume: Callable[[], None]) -> None:
+        self._loop = loop
+        self._inbox = inbox
+        self._resume = resume
+        self._step_s: dict[str, float] = {}  # by handler, the mean first step in its last group
+        self._group: list[tuple[int, Task]] = []
+        self._began_s = 0.0
+
+    def take(self, count_max: int) -> list[tuple[int, Task]]:
+        """Return the tasks to start now, or none while a group is starting. The caller holds the inbox's lock."""
+        if self._group or count_max <= 0:
+            return []
+        total_s = 0.0
+        while len(self._group) < count_max and total_s < ITERATION_S:
+            _, task = numbered = self._inbox.take()
+            self._group.append(numbered)
+            total_s += self._step_s.get(task.handler, ITERATION_S)
+        self._loop.call_soon(self._begin)
+        return self._group
+
+    def _begin(self) -> None:
+        """Run just before the group's first steps, because the caller created its asyncio tasks after `take`."""
+        self._began_s = time.monotonic()
+
+    def created(self) -> None:
+        """Record that the asyncio tasks of a group have been created."""
+        self._loop.call_soon(self._end)
+
+    def _end(self) -> None:
+        step_s = (time.monotonic() - self._began_s) / len(self._group)
+        self._step_s.update({task.handler: step_s for _, task in self._group})
+        self._group = []
+        self._resume()

@@ -55,7 +55,6 @@ class MainThreadInterrupt:
         self.is_timer_set = False
         self._deadline_s = math.inf
         self._armed_number = 0  # the task to which `_deadline_s` and `_foreign_interrupt` apply; see `set_timeout`
-        self._timeout_error = TimeLimitExceeded  # the class that is raised at `_deadline_s`
         self._cancelled_number = 0  # the task for which `cancel` last sent SIGUSR1
         self._cancel_error: Interrupt = TaskCancelled  # the class that is raised in that task
         self._foreign_interrupt: Callable[[int], None] | None = None  # interrupts the running task, if it is foreign
@@ -104,18 +103,13 @@ class MainThreadInterrupt:
             self.why, self.interrupted = why, self._armed_number
             self._foreign_interrupt(self._main_thread_id)
 
-    def set_timeout(
-        self,
-        timeout_s: float | None,
-        foreign: Callable[[int], None] | None = None,
-        error: type[TimeLimitExceeded] = TimeLimitExceeded,
-    ) -> None:
+    def set_timeout(self, timeout_s: float | None, foreign: Callable[[int], None] | None = None) -> None:
         """Set or clear the running task's timeout. `foreign` is the interrupt function of a foreign handler.
 
         Consecutive short tasks share one timer. A timer that will fire before the new deadline is left running, and
         `_on_timer` then sets it again for the remaining time.
         """
-        previous_s, self._foreign_interrupt, self._timeout_error = self._deadline_s, foreign, error
+        previous_s, self._foreign_interrupt = self._deadline_s, foreign
         self._deadline_s = math.inf if timeout_s is None else time.monotonic() + timeout_s
         self._armed_number = self.running  # last, so that the previous task's deadline never applies to this one
         if foreign is not None:
@@ -153,7 +147,7 @@ class MainThreadInterrupt:
         if remaining_s > 0:
             self._set_timer(remaining_s)
         else:
-            self._interrupt(self._timeout_error)
+            self._interrupt(TimeLimitExceeded)
 
     def _interrupt(self, why: Interrupt) -> None:
         """Raise the interrupt. A coroutine is only cancelled at first, and the timer calls this again if needed."""

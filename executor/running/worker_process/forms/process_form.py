@@ -241,7 +241,7 @@ class ProcessForm:
         if is_measured:
             self._meter.begin()
         try:
-            interrupt.set_timeout(call.timeout_s, call.interrupt_foreign, call.time_limit.error)
+            interrupt.set_timeout(call.timeout_s, call.interrupt_foreign)
             if call.is_async:
                 return self.wait_for(self._interruptible(function(*args, **kwargs)))
             return function(*args, **kwargs)

@@ -157,7 +157,7 @@ class ThreadsForm:
                     if not thread.is_interruptible:
                         continue
                     if thread.interrupted is None and now_s >= thread.deadline_s:
-                        thread.interrupt(thread.call.time_limit.error if thread.call else TimeLimitExceeded, now_s)
+                        thread.interrupt(TimeLimitExceeded, now_s)
                     elif thread.interrupted is not None and now_s - thread.interrupted_s >= ABANDON_S:
                         self._abandon(thread)
                     else:

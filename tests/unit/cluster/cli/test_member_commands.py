@@ -36,9 +36,6 @@ class MemoryGroup:
     def remove_member(self, node: str, *, timeout_s: float) -> list[str]:
         return self._change({*self.nodes} - {node})
 
-    def finish_upgrade(self, *, who: str, timeout_s: float) -> list[str]:
-        return self.nodes[1:]
-
     def _change(self, after: set[str]) -> list[str]:
         if self.error is not None:
             raise self.error
@@ -76,13 +73,6 @@ def test_members_are_listed_added_and_removed(api: str, group: MemoryGroup) -> N
         {"node": "a:1", "is_leader": True, "connected": True, "without_vote": False, "drained": False},
         {"node": "c:1", "is_leader": False, "connected": True, "without_vote": False, "drained": False},
     ]
-
-
-def test_a_forced_upgrade_names_the_nodes_that_it_left_out(api: str, group: MemoryGroup) -> None:
-    assert "finished without b:1" in run("member", "finish-upgrade", "--api", api)[1]
-    assert json.loads(run("member", "finish-upgrade", "--api", api, "--json")[1]) == {"excluded": ["b:1"]}
-    group.nodes = ["a:1"]
-    assert run("member", "finish-upgrade", "--api", api) == (0, "the upgrade is finished\n", "")
 
 
 def test_votes_are_given_so_that_their_number_is_odd(api: str, group: MemoryGroup) -> None:

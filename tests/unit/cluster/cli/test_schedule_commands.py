@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -70,7 +71,12 @@ class Node:
             tuple,
             Guarantee.AT_LEAST_ONCE,
         )
-        submits = Submits(Routes("t", known, lane_for=nothing, max_backlog_s=nothing), keys, nothing, nothing, nothing)
+        submits = Submits(
+            Routes("t", known, lane_for=nothing, max_backlog_s=nothing),
+            keys,
+            nothing,
+            SimpleNamespace(refresh_workers=lambda: None),
+        )
         self._schedules = Schedules(keys, self.ledger.table, submits)
 
     def reserve(self, count: int, *, timeout_s: float) -> range:

@@ -67,7 +67,13 @@ LABEL = LabelView(
 )
 
 SOURCE = SourceView(
-    name="modules", kind="python", version="1+2", state="ready", handlers=("pdf",), why="version 1+3 is refused"
+    name="modules",
+    kind="python",
+    version="1+2",
+    newest="1+2",
+    state="ready",
+    handlers=("pdf",),
+    why="version 1+3 is refused",
 )
 SOURCES = HandlersView(
     node="n1",
@@ -258,7 +264,7 @@ def test_sources_of_handlers_are_listed_reloaded_and_disabled(api: str, node: Me
     for word in ("n1", "modules", "1+2", "ready", "pdf", "refused"):
         assert word in said, word
     assert json.loads(run("handlers", "list", "--json", "--api", api)[1])[0]["sources"][0]["why"] == SOURCE.why
-    assert "reloading on n1" in run("handlers", "reload", "--api", api)[1]
+    assert "live on n1" in run("handlers", "reload", "--api", api)[1]
     assert run("handlers", "reload", "modules", "--api", api)[0] == 0
     assert node.reloaded == ["", "modules"]
     assert run("handlers", "reload", "shop", "--api", api)[0] == 2

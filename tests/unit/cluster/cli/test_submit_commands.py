@@ -250,7 +250,7 @@ def test_options_and_task_files_take_durations(node: MemoryNode, address: str, t
     assert [(task.delay_s, task.expires_s, task.unique_for_s) for task in node.stored] == [(300, 600, 3600)] * 2
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 @pytest.mark.parametrize("layout", ["{0}\r\n\r\n{0}\r\n", "[\n  {0},\n  {0}\n]\n", "{0}\r{0}"])
 def test_a_task_file_is_read_however_it_was_saved(
     node: MemoryNode, address: str, tmp_path: Path, encoding: str, layout: str
@@ -264,6 +264,7 @@ def test_a_task_file_is_read_however_it_was_saved(
     ("content", "said"),
     [
         (b"handler,args\npay,1\n", "looks like CSV, which is not supported: use JSON Lines"),
+        ('{"handler": "pay"}\n'.encode("utf-16"), "as UTF-16 does): save it as UTF-8"),
         (b'"handler";"args"\n', "looks like CSV"),
         (b'{"handler": "pay"}\n{"handler": "Zo\xeb"}\n', "is not UTF-8 text (line 2)"),
         (b'[{"handler": "pay"}, 7]', "item 2: expected an object"),

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
-from quorate import Client, DeadFilter, TaskFilter, handler
+from quorate import Client, handler
 from quorate.cluster.cli.main import app
-from quorate.cluster.client.operator_conversation import OperatorConversation
 from quorate.cluster.rpc.operator_calls import CALLS
 from quorate.testing import in_memory
 
@@ -67,19 +65,6 @@ def test_one_dead_task_is_retried_with_corrected_arguments(client: Client) -> No
     assert client.result(new_key) == 0.5
 
 
-def test_a_request_with_a_tenant_is_unknown_to_0_4_and_needs_the_same_role() -> None:
-    released = (Path(__file__).parents[3] / "released/0.4.json").read_text()
-    talk = OperatorConversation(["h:1"], keys_block=1, clock=lambda: 0.0)
-
-    def methods(tenant: str) -> list[str]:
-        calls = (
-            talk.dead(DeadFilter(tenant=tenant), "", False, 1),
-            talk.settle_dead("discard", DeadFilter(tenant=tenant), "", "ann", 1),
-            talk.history(TaskFilter(tenant=tenant), "", 1, 1),
-            talk.limits(False, tenant, 1),
-        )
-        return [next(steps).method for steps in calls]
-
-    for plain, filtered in zip(methods(""), methods("acme"), strict=True):
-        assert (f'{plain}"' in released, f'{filtered}"' in released) == (True, False)
-        assert CALLS[filtered].role is CALLS[plain].role
+@pytest.mark.parametrize("name", ["Dead", "SettleDead", "History", "Limits"])
+def test_the_call_that_a_client_of_0_7_makes_for_a_tenant_needs_the_same_role(name):
+    assert CALLS[f"{name}OfTenant"].role is CALLS[name].role

@@ -8,7 +8,6 @@ from types import SimpleNamespace
 import msgpack
 import pytest
 
-from quorate.cluster.node.members import features
 from quorate.cluster.node.submitting import aliases
 from quorate.cluster.node.submitting.aliases import (
     CHANGES_OPCODE,
@@ -29,7 +28,6 @@ from quorate.cluster.values.formats.envelope import ALIAS_CHARACTERS_MAX
 from quorate.cluster.values.task_ids import Alias, key_or_alias
 from quorate.consensus import CommandRefused, Outcome
 from quorate.consensus.ledger.packed import packed_map
-from quorate.consensus.transport.handshake import PROTOCOL_MAX
 
 OUTCOMES = {1: None, 2: Outcome.DONE, 3: Outcome.DEAD, 4: Outcome.ABANDONED, 5: Outcome.CANCELLED}
 
@@ -83,7 +81,7 @@ def test_a_released_alias_lasts_only_its_hour(one_shard):
     assert (table.key_of("reused"), len(table)) == (3, 1)
 
 
-def test_a_shard_keeps_only_its_newest_dead_tasks_once_older_nodes_are_shut_out(one_shard):
+def test_a_shard_keeps_only_its_newest_dead_tasks_from_the_first_change_on(one_shard):
     dead = [AliasRow(f"dead-{key}", key, key) for key in range(100, 110 + DEAD_PER_SHARD_MAX)]
     assign(table := AliasTable(), [AliasRow("unfinished", 1, 0), *dead])
     assign(table, [AliasRow("later", 9, 2 * KEPT_MS)], 2 * KEPT_MS)
@@ -93,15 +91,15 @@ def test_a_shard_keeps_only_its_newest_dead_tasks_once_older_nodes_are_shut_out(
     assert table.key_of("unfinished")
 
 
-def test_the_first_change_shuts_out_version_0_6_and_survives_a_snapshot():
+def test_the_first_change_survives_a_snapshot():
     changes, copy = AliasTable().changes, AliasTable().changes
     for rest in ([], ["offer"], ["other", []], [[], []], ["release", [["a", 0, 0]]]):
         with pytest.raises(CommandRefused):
             changes.apply([CHANGES_OPCODE, *rest], context(0))
-    assert (changes.is_unused, changes.protocol_min) == (True, 0)
+    assert changes.is_unused
     changes.apply(changes.first_command(), context(0))
     copy.load(list(changes.freeze()), changes.version)
-    assert copy.protocol_min == features.ALIAS_CHANGES.protocol
+    assert not copy.is_unused
 
 
 @pytest.mark.parametrize(
@@ -116,14 +114,13 @@ def test_an_alias_outlasts_its_time_while_its_task_is_unfinished_or_dead(now_ms,
     assert [key for key in OUTCOMES if table.key_of(f"task-{key}")] == kept
 
 
-def test_a_used_table_survives_a_snapshot_and_shuts_out_older_nodes():
+def test_a_used_table_survives_a_snapshot():
     table, copy = AliasTable(), AliasTable()
-    assert (table.is_unused, table.protocol_min) == (True, 0)
+    assert table.is_unused
     assign(table, [AliasRow("a", 1, 0), AliasRow("a", 2, 0)])
     copy.load(pieces := list(table.freeze()), table.version)
     assert pieces == []  # so that memory does not hold the aliases twice
     assert (copy.key_of("a"), len(copy), copy.is_unused) == (2, 1, False)
-    assert copy.protocol_min == features.ALIASES.protocol <= PROTOCOL_MAX
     copy.load([], 0)
     assert (copy.key_of("a"), copy.is_unused) == (0, True)
 

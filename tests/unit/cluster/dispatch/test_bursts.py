@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from quorate.cluster.client.submitting.new_tasks import new_task
-from quorate.cluster.node.members import features
 from quorate.cluster.node.ordering import bursts
 from quorate.cluster.node.ordering.burst_rebuild import QueuedRevision, rebuilding_commands
 from quorate.cluster.node.ordering.bursts import Joined, age, cancel, close, confirm, drop, join
@@ -112,10 +111,10 @@ def test_a_task_blocks_its_order_once_a_burst_is_open_behind_it(ledger: Ledger) 
     assert blocking() == [first]
 
 
-def rebuild(ledger: Ledger, records: list[tuple[int, int, int]], *, may_reopen: bool = True) -> None:
+def rebuild(ledger: Ledger, records: list[tuple[int, int, int]]) -> None:
     """Rebuild twice, as two nodes may. A record is a key, a revision and a due time."""
     queued = [QueuedRevision(ORDER, key, revision, NOW_MS - 5, due_ms) for key, revision, due_ms in records]
-    for command in 2 * rebuilding_commands(ledger.table, queued, NOW_MS, may_reopen=may_reopen):
+    for command in 2 * rebuilding_commands(ledger.table, queued, NOW_MS):
         ledger.apply(command)
 
 
@@ -129,27 +128,23 @@ def test_a_delayed_task_keeps_merging_however_many_of_its_submits_a_restored_led
     copy.table.load(list(ledger.table.freeze()), ledger.table.version)
     assert ledger.table.is_superseded(key, 2)
     assert ledger.join()[:2] == copy.join()[:2] == (key, 4)
-    assert copy.table.protocol_min == (
-        features.DEBOUNCING.protocol if known == 3 else features.BURST_REOPENING.protocol
-    )
 
 
 @pytest.mark.parametrize(
-    ("revisions", "may_reopen"),
+    "revisions",
     [
-        pytest.param([(2, 0)], True, id="queued or retrying"),
-        pytest.param([(2, NOW_MS)], True, id="due"),
-        pytest.param([(2, 0), (2, NOW_MS + 1)], True, id="run early"),
-        pytest.param([(1, 0), (2, NOW_MS + 1)], True, id="perhaps closed at an earlier revision"),
-        pytest.param([(2, NOW_MS + 1)], False, id="older nodes remain"),
+        pytest.param([(2, 0)], id="queued or retrying"),
+        pytest.param([(2, NOW_MS)], id="due"),
+        pytest.param([(2, 0), (2, NOW_MS + 1)], id="run early"),
+        pytest.param([(1, 0), (2, NOW_MS + 1)], id="perhaps closed at an earlier revision"),
     ],
 )
 def test_a_rebuild_closes_a_burst_that_cannot_safely_stay_open(
-    ledger: Ledger, revisions: list[tuple[int, int]], may_reopen: bool
+    ledger: Ledger, revisions: list[tuple[int, int]]
 ) -> None:
     key = ledger.submit()
-    rebuild(ledger, [(key, *each) for each in revisions], may_reopen=may_reopen)
-    assert (ledger.table.is_chosen(key, 2), ledger.table.protocol_min) == (True, features.DEBOUNCING.protocol)
+    rebuild(ledger, [(key, *each) for each in revisions])
+    assert ledger.table.is_chosen(key, 2)
 
 
 def test_a_rebuild_leaves_only_the_last_burst_of_a_debounce_key_open(ledger: Ledger) -> None:
@@ -192,13 +187,13 @@ def test_a_repeated_submit_keeps_its_join_unless_an_earlier_submit_would_then_wi
     assert (chr(submit_key), last.revision) == ("b", revision)
 
 
-def test_a_snapshot_restores_the_table_and_keeps_older_nodes_out(ledger: Ledger) -> None:
-    assert (ledger.table.is_unused, ledger.table.protocol_min) == (True, 0)
+def test_a_snapshot_restores_the_table(ledger: Ledger) -> None:
+    assert ledger.table.is_unused
     key = ledger.submit(submit_key=7)
     ledger.apply(age())
     restored = Ledger()
     restored.table.load(list(ledger.table.freeze()), ledger.table.version)
-    assert restored.table.protocol_min == features.DEBOUNCING.protocol
+    assert not restored.table.is_unused
     assert (restored.join(submit_key=7), restored.join()[:2]) == (Joined(key), (key, 2))
 
 

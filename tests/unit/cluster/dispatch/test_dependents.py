@@ -29,7 +29,6 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause
 from quorate.consensus import KeySet, Outcome
 from quorate.executor.internal_api import key_runs, pack_keys, unpack_keys
-from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import OneNode, Reads, only
 
 QUEUE = QueueId("finish", dependent=True)
@@ -131,7 +130,7 @@ def test_an_owner_without_the_handler_leaves_the_dead_lettering_to_a_node_that_h
     node.append([record(1, [FIRST_PART])])
     node.ledger.mark(FIRST_PART, outcome=Outcome.DEAD)
     [copy] = only(Copy, node.run(0.2))
-    queue, value = decode_logged(TOPIC, copy.values[0])
+    queue, value = decode_logged(copy.values[0])
     assert not queue.dependent
     assert "failed permanently" in decode_envelope(value).options[DOOMED]
 

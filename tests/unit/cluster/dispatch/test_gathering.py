@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import msgpack
 import pytest
+from msgspec.structs import astuple
 
 from quorate.cluster.node.dispatch.loans.loan_messages import Awaited, decode_message, encode_message
 from quorate.cluster.node.flow.gathering import HANDLER_AWAITED_S, RECENT_MAX, SUMMARY_EVERY_S, Gathering
@@ -24,7 +25,7 @@ def announce(sender, receivers, now):
     """Take a turn in which every task has already finished, and deliver the announcement."""
     sender.apply_waits(now)
     if (message := sender.announcement(now, lambda keys: [True] * len(keys))) is not None:
-        keys, handlers = decode_message(encode_message(message))
+        keys, handlers = astuple(decode_message(encode_message(message)))
         for receiver in receivers:
             receiver.awaited(keys, now, handlers)
     return message
@@ -80,6 +81,5 @@ def test_the_handlers_of_old_successes_are_forgotten(nodes):
     assert nodes[0].can_wait(fresh(0, "price", 0.0), 0.0)
 
 
-@pytest.mark.parametrize("more", [[], [[7]], ["price"]])
-def test_an_announcement_without_valid_handlers_still_names_its_keys(more):
-    assert decode_message(msgpack.packb(["Awaited", [1], *more])) == Awaited([1])
+def test_an_announcement_needs_no_handlers():
+    assert decode_message(msgpack.packb(["Awaited", [1]])) == Awaited([1])

@@ -12,13 +12,11 @@ from quorate import Client, Limit, Refused, RetryLater, TaskState, handler, test
 from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.limit_pauses import FOREVER_MS, LimitPauses, pause, resume
 from quorate.cluster.node.limits.operator_rules import OperatorRules
-from quorate.cluster.node.members import features
 from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.rpc.operator_calls import needed_role
 from quorate.cluster.values.configuration.api_roles import Role
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.consensus import CommandRefused
-from quorate.consensus.transport.handshake import PROTOCOL_MAX
 from quorate.executor import Task
 from tests.dispatch.one_node import OneNode
 from tests.unit.cluster.dispatch.test_permits import A, granted, limited_node
@@ -66,13 +64,13 @@ def test_a_table_that_is_full_of_tenants_accepts_a_whole_limit_and_later_more(mo
     assert len(table) == 1
 
 
-def test_a_snapshot_has_the_pauses_and_keeps_older_nodes_out() -> None:
+def test_a_snapshot_has_the_pauses() -> None:
     table, copy = LimitPauses(), LimitPauses()
-    assert (table.is_unused, table.protocol_min) == (True, 0)
+    assert table.is_unused
     table.apply(pause("limit:a/acme", 10, "ann", 5), CONTEXT)
     copy.load(list(table.freeze()), table.version)
     assert (copy.until_ms("limit:a", ACME, 5), copy.newest_ms, copy.views(5, 9)) == (10_005, 5, table.views(5, 9))
-    assert copy.protocol_min == features.LIMIT_PAUSES.protocol <= PROTOCOL_MAX
+    assert not copy.is_unused
 
 
 def apply(node: OneNode, command: list[Any]) -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from quorate.cluster.compat import legacy_limits
+from quorate.cluster.node.limits import legacy_limits
 from quorate.cluster.node.limits.drains import drained_nodes
 from quorate.cluster.node.limits.limit_commands import (
     NAME_CHARACTERS_MAX,
@@ -54,9 +54,8 @@ def ledger() -> Ledger:
     return Ledger()
 
 
-def test_only_named_limits_and_tenant_controls_shut_out_version_0_3(ledger: Ledger) -> None:
+def test_named_limits_and_tenant_controls_survive_a_snapshot(ledger: Ledger) -> None:
     ledger.do("set", "tenant:acme", 2)
-    assert ledger.table.protocol_min == 0
     for verb, subject, value in (
         ("pause", "tenant:acme", None),
         ("purge", "tenant:b", None),
@@ -66,7 +65,7 @@ def test_only_named_limits_and_tenant_controls_shut_out_version_0_3(ledger: Ledg
     copy = LimitsTable()
     copy.load(list(ledger.table.freeze()), copy.version)
     rules = OperatorRules.of(copy.state)
-    assert (copy.state, copy.protocol_min) == (ledger.table.state, 3)
+    assert copy.state == ledger.table.state
     assert (rules.tenants, rules.paused_tenants) == ({"acme": 2}, {tenant_digest("acme")})
     assert rules.limit_sizes == {("limit:x", tenant_digest("a/b")): 7}
     assert [rules.is_purged("pdf", "io-long", 1000, tenant_digest(name)) for name in ("b", "acme")] == [True, False]

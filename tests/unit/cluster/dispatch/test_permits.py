@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import asdict
 from types import SimpleNamespace
 from typing import Any
 
@@ -13,7 +14,6 @@ from hypothesis import strategies as st
 
 from quorate import HandlerError, Limit, Refused, handler
 from quorate.cluster.node.dispatch.instructions import Deliver, RequestPermits
-from quorate.cluster.node.dispatch.loans.loan_messages import Loan, Offers
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.permits import permits_table
@@ -21,7 +21,7 @@ from quorate.cluster.node.permits.account import Account, Take
 from quorate.cluster.node.permits.needs import needs_of
 from quorate.cluster.node.permits.permits_table import OPCODE, PermitsTable
 from quorate.cluster.node.permits.usage import WINDOW_SLOTS, Usage, expiry_of
-from quorate.cluster.values.formats.envelope import Envelope, encode_envelope, encode_key
+from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.log_record import header_of
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Handler, Task
@@ -74,7 +74,8 @@ def test_invalid_limits_of_a_handler_are_refused(limits: Any, said: str) -> None
 def test_limits_reach_the_node_from_every_kind_of_worker_and_the_other_nodes() -> None:
     limits = TOKENS, Limit("gpu", concurrency=1, scope="node")
     declared = Handler(name="a", limits=limits)
-    [remote] = wire.read_handlers(pb.WorkerHello(slots=1, handlers=[wire.handler_terms(declared)]))
+    terms = pb.HandlerTerms(name="a", limits=[pb.LimitTerms(**asdict(limit)) for limit in limits])
+    [remote] = wire.read_handlers(pb.WorkerHello(slots=1, handlers=[terms]))
     assert remote.limits == Handler.from_fields(declared.to_fields()).limits == limits
     assert decode_news(encode_news(NodeNews(limits={"a": limits}))).limits == {"a": list(limits)}
     assert decode_news(b"{}").limits is None
@@ -154,15 +155,15 @@ def test_a_full_table_admits_new_subjects_once_others_are_idle(monkeypatch: pyte
     assert ledger.take(1, [1], POOL) == 1
 
 
-def test_a_snapshot_has_everything_and_an_unused_table_admits_older_nodes() -> None:
+def test_a_snapshot_has_everything() -> None:
     ledger, copy = Ledger(), Ledger()
-    assert (ledger.table.is_unused, ledger.table.protocol_min) == (True, 0)
+    assert ledger.table.is_unused
     ledger.send(1, [[RATE, 2, [[NOW_MS + 5, 3]], [[7, 4]]]], [[0, [[POOL, 10, False]], [1]]])
     pieces = ledger.table.freeze()
     ledger.closed = copy.closed = {1}
     ledger.send(2)
     copy.table.load(list(pieces), copy.table.version)
-    assert (copy.table.protocol_min, copy.table.usage(RATE).free(10, NOW_MS)) == (3, 1)
+    assert copy.table.usage(RATE).free(10, NOW_MS) == 1
     copy.send(2)
     assert list(copy.table.freeze()) == list(ledger.table.freeze())
 
@@ -202,26 +203,6 @@ def test_a_task_that_costs_more_than_a_lowered_limit_uses_all_of_it() -> None:
     assert [each.records.offsets for each in granted(node, 5) + granted(node, 5)] == [[0]]
 
 
-def test_limited_tasks_are_left_to_the_older_nodes_until_all_are_upgraded() -> None:
-    node = limited_node(TOKENS)
-    node.state.are_upgraded = False
-    node.submit(A)
-    assert (granted(node, 1), node.state.permits.account.table.is_unused) == ([], True)
-    node.state.are_upgraded = True
-    assert len(granted(node, 1)) == 1
-
-
-def test_a_loan_that_arrives_after_a_limit_was_set_does_not_shut_out_older_nodes() -> None:
-    node, queue = OneNode(), A._replace(tenant="t")
-    node.state.are_upgraded = False
-    node.receive(Offers([(queue, 1)]))
-    node.dispatch(1)
-    node.state.rules = OperatorRules(tenants={"a": 1})
-    value = encode_envelope(Envelope(handler="a", arguments=b"", submitted_ms=0))
-    assert node.receive(Loan(1, 0, "tasks", 0, [0], [encode_key(1)], [value])) == []
-    assert (granted(node, 1), node.state.permits.account.table.is_unused) == ([], True)
-
-
 def test_a_permit_is_valid_for_one_run_in_its_own_session() -> None:
     node = limited_node(Limit("pool", concurrency=2))
     node.submit(A, 2)
@@ -237,24 +218,23 @@ def test_a_permit_is_valid_for_one_run_in_its_own_session() -> None:
     assert not permits.may_start(second._replace(lease=0))
 
 
-def test_a_refund_shuts_out_older_nodes_also_after_a_snapshot() -> None:
+def test_a_refund_survives_a_snapshot() -> None:
     ledger, restored, expiry_ms = Ledger(), PermitsTable(), expiry_of(NOW_MS, 60_000)
     ledger.apply([OPCODE, 1, 1, NOW_MS, [[RATE, 0, [[expiry_ms, 9]], []]], []])
-    before = ledger.table.protocol_min
     ledger.apply([OPCODE, 1, 2, NOW_MS, [[RATE, 0, [[expiry_ms, -4], [expiry_ms + 1, -7]], []]], []])
     restored.load(list(ledger.table.freeze()), 1)
     assert restored.usage(RATE).used(NOW_MS) == 5
-    assert restored.protocol_min == ledger.table.protocol_min > before
+    assert list(restored.freeze()) == list(ledger.table.freeze())
 
 
-@pytest.mark.parametrize(("real", "may_refund", "used"), [(2, True, 2), (2, False, 6), (9, False, 9), (99, True, 10)])
-def test_a_cost_is_corrected_after_it_was_spent(real: int, may_refund: bool, used: int) -> None:
+@pytest.mark.parametrize(("real", "used"), [(2, 2), (9, 9), (99, 10)])
+def test_a_cost_is_corrected_after_it_was_spent(real: int, used: int) -> None:
     node = limited_node(TOKENS)
     node.submit(A, cost=6)
     granted(node, 1)
     node.state.permits.ran([(1, 0.0)], node.time[1])
     granted(node, 0)
-    node.state.permits.correct(1, real, may_refund=may_refund, now_ms=node.time[1])
+    node.state.permits.correct(1, real, now_ms=node.time[1])
     granted(node, 0)
     assert node.state.permits.account.table.usage("60:limit:permits-tokens").used(node.time[1]) == used
 
@@ -273,7 +253,7 @@ def test_a_surcharge_counts_for_a_whole_period_from_the_end_of_the_run(run_s: fl
     for _ in range(int(run_s) - 4):
         node.now += 1.0
         granted(node, 0)
-    permits.correct(1, 10, may_refund=True, now_ms=node.time[1])
+    permits.correct(1, 10, now_ms=node.time[1])
     permits.ran([(1, run_s)], node.time[1])
     granted(node, 0)
     usage = permits.account.table.usage("60:limit:permits-tokens")

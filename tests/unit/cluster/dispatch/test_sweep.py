@@ -14,7 +14,6 @@ from quorate.cluster.values.formats.log_record import decode_logged, header_of
 from quorate.cluster.values.log.log_events import Fetched, Progress, Reread
 from quorate.cluster.values.log.queues import QueueId
 from quorate.consensus import Claim, ClaimState
-from tests.dispatch.kafka import TOPIC
 from tests.dispatch.one_node import OneNode, only
 
 A, B = QueueId("a"), QueueId("b")
@@ -122,7 +121,7 @@ def test_the_original_of_a_renamed_task_stays_until_its_copy_is_stored() -> None
     node.state.rules = OperatorRules(renames={"a": Rename("a", "b")})
     instructions = node.run(10)
     [copy] = only(Copy, instructions)
-    queue, value = decode_logged(TOPIC, copy.values[0])
+    queue, value = decode_logged(copy.values[0])
     assert (queue, decode_envelope(value).handler) == (B._replace(tenant="ann", priority="low"), "b")
     assert {each.offset for each in only(Progress, instructions)} <= {0}
     node.queues.copied(copy, [0])

@@ -1,9 +1,5 @@
 """What stands in Kafka is read back as it was written, and foreign bytes get a reason."""
 
-import os
-import subprocess
-import sys
-
 import pytest
 
 from quorate.cluster.values.errors import RecordError
@@ -121,11 +117,9 @@ def test_among_many_one_that_is_not_plain_has_them_read_one_by_one(odd: bytes | 
 
 
 def test_no_record_can_swallow_the_next_one() -> None:
-    """Two tasks in one record, the arguments of the second long enough for the next record but its last two numbers: it would vanish."""
+    """The first record ends in the start of a second task, whose arguments would cover most of the next record."""
     good = encode_envelope(Envelope(handler="h", arguments=b"a"))
-    guessed = b"\xcf" + bytes(8)  # the number that stands between records when many are read at once
-    swallowed = len(guessed + good) - 2
-    assert decode_columns([good + guessed + b"QT\x02\x95\xa1h\xa0\xc4" + bytes([swallowed]), good]) is None
+    assert decode_columns([good + b"QT\x02\x95\xa1h\xa0\xc4" + bytes([len(good) - 2]), good]) is None
 
 
 def test_many_keys_are_read_at_once_or_one_by_one() -> None:
@@ -144,13 +138,3 @@ def test_a_foreign_record_key_gets_a_reason(key: bytes | None) -> None:
 def test_a_task_over_the_size_limit_is_refused_with_both_numbers() -> None:
     with pytest.raises(RecordError, match=str(RECORD_BYTES_MAX)):
         encode_envelope(Envelope(handler="big", arguments=bytes(RECORD_BYTES_MAX)))
-
-
-def test_the_separator_of_records_is_another_one_in_each_process() -> None:
-    """Also where Python's own hashes are the same."""
-    tell = [sys.executable, "-c", "from quorate.cluster.values.formats.separator import SEPARATOR; print(SEPARATOR)"]
-    told = {
-        subprocess.run(tell, env={**os.environ, "PYTHONHASHSEED": "0"}, capture_output=True, check=True).stdout
-        for _ in range(2)
-    }
-    assert len(told) == 2

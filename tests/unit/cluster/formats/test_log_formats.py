@@ -22,6 +22,7 @@ from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
 from quorate.cluster.values.formats.log_record import (
     RecordGroup,
     decode_logged,
+    from_legacy_topic,
     group_records,
     header_of,
     is_checkpoint,
@@ -44,20 +45,19 @@ def damaged(value: bytes, chance: random.Random) -> bytes:
 
 @pytest.mark.parametrize("queue", QUEUES)
 def test_a_record_keeps_its_queue_and_envelope(queue: QueueId) -> None:
-    assert decode_logged(TOPIC, header_of(queue) + ENVELOPE) == (queue, ENVELOPE)
+    assert decode_logged(header_of(queue) + ENVELOPE) == (queue, ENVELOPE)
 
 
 def test_a_legacy_record_gets_the_lane_and_priority_of_its_topic() -> None:
     topic, expected = lane_topic("q", "io-long", "low"), (QueueId("a", priority="low", lane="io-long"), ENVELOPE)
-    assert decode_logged(topic, ENVELOPE) == expected
-    assert decode_logged("q.parked", msgpack.packb([topic, ENVELOPE])) == expected
+    assert decode_logged(from_legacy_topic(topic, ENVELOPE)) == expected
+    assert decode_logged(from_legacy_topic("q.parked", msgpack.packb([topic, ENVELOPE]))) == expected
 
 
-@pytest.mark.parametrize("topic", [TOPIC, "q.parked", "q.io-long.low"])
-def test_grouping_agrees_with_decoding_each_record(topic: str) -> None:
-    chance = random.Random(topic)
+def test_grouping_agrees_with_decoding_each_record() -> None:
+    chance = random.Random(1)
     sound = [header_of(queue) + ENVELOPE for queue in QUEUES]
-    sound += [ENVELOPE, msgpack.packb(["q.io-long.low", ENVELOPE]), *encode_checkpoint(SMALL, 5)]
+    sound += [ENVELOPE, *encode_checkpoint(SMALL, 5)]
     for _ in range(2_000):
         kinds = [each if chance.random() < 0.6 else damaged(each, chance) for each in chance.sample(sound, 2)]
         values = chance.choices(kinds, k=chance.randrange(5))
@@ -65,12 +65,12 @@ def test_grouping_agrees_with_decoding_each_record(topic: str) -> None:
         for offset, value in enumerate(values):
             queue, envelope = UNREADABLE, value
             with contextlib.suppress(RecordError):
-                queue, envelope = decode_logged(topic, value)
+                queue, envelope = decode_logged(value)
             if not is_checkpoint(value):
                 group = expected.setdefault(queue, RecordGroup(queue, [], [], []))
                 for column, item in zip(group[1:], (offset, b"key", envelope), strict=True):
                     column.append(item)
-        assert group_records(topic, list(range(len(values))), [b"key"] * len(values), values) == [*expected.values()]
+        assert group_records(list(range(len(values))), [b"key"] * len(values), values) == [*expected.values()]
 
 
 def test_a_checkpoint_is_found_among_other_records_only_with_all_its_pieces() -> None:

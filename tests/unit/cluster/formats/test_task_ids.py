@@ -8,16 +8,15 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from quorate.cluster.values.task_ids import SALT_BITS, parse_key, parse_salt, uuid_of
+from quorate.cluster.values.task_ids import parse_key, uuid_of
 
 
-@given(st.integers(1, 2**63 - 1), st.integers(0, 2**SALT_BITS - 1))
+@given(st.integers(1, 2**63 - 1), st.integers(0, 2**56 - 1))
 @example(2**63 - 1, 0)
 def test_both_forms_name_the_same_key(key: int, salt: int) -> None:
     standard = UUID(uuid_of(key, salt))
     assert (standard.variant, standard.version, str(standard)) == (RFC_4122, 8, uuid_of(key, salt))
     assert parse_key(str(standard)) == parse_key(standard.hex.upper()) == parse_key(str(key)) == key
-    assert (parse_salt(str(standard)), parse_salt(str(key))) == (salt, None)
 
 
 def test_the_form_is_stable_because_applications_store_it() -> None:

@@ -15,7 +15,7 @@ class Audits:
     """Audits one partition every 30 seconds."""
 
     def __init__(self, partition=TASKS):
-        self.offsets, self.partition, self.now = DeletedOffsets("tasks"), partition, 0.0
+        self.offsets, self.partition, self.now = DeletedOffsets(), partition, 0.0
 
     def __call__(self, bounds, commit, identities=TOPICS, after_s=30.0):
         self.now += after_s
@@ -43,12 +43,6 @@ def test_deleted_tasks_are_reported_after_a_node_has_committed_past_them():
     audit = Audits()
     audit((0, 3), commit=1)
     assert audit((3, 3), commit=3) == (1, 3)
-
-
-def test_a_tier_may_be_deleted_up_to_a_new_commit_as_older_nodes_do():
-    audit = Audits(TIER)
-    audit((0, 3), commit=1)
-    assert audit((3, 3), commit=3) is None
 
 
 @pytest.mark.parametrize("identities", [TOPICS | {"history": 3}, TOPICS | {"tier": 4}], ids=["new", "replaced"])

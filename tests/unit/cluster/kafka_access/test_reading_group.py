@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.compat.legacy_topics import legacy_topics
-from quorate.cluster.values.log.topics import all_topics, owner_topic, reading_group, tasks_topic
+from quorate.cluster.values.log.topics import all_topics, legacy_topics, owner_topic, reading_group, tasks_topic
 
 
 @pytest.mark.parametrize("prefix", ["quorate", "shop.eu", "shop.delay"])

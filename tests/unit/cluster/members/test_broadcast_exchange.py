@@ -11,7 +11,7 @@ from quorate.cluster.node.broadcasts.exchange import Exchange
 from quorate.cluster.node.broadcasts.peer_links import MAGIC, Piece, decode_from_peer, encode_for_peer
 from quorate.cluster.values.broadcasts import DATA_BYTES_MAX, NAME_BYTES_MAX, Broadcast, Subscribe
 from quorate.cluster.values.errors import Unavailable
-from quorate.consensus.replica.message_queue import MESSAGE_BYTES_MAX
+from quorate.consensus.replica.raft_thread import MESSAGE_BYTES_MAX
 
 
 class Nodes:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
 from quorate.cluster.node.load.backlog_counts import LaneLoad
@@ -85,11 +83,6 @@ def test_counts_that_do_not_fit_are_summed_by_lane() -> None:
     received = decode_news(sent).index.counts
     assert (received[0], received[-1].handler, received[-1].lane) == (counts[-1], "", "io-long")
     assert sum(one.waiting for one in received) == sum(range(5000))
-
-
-def test_older_nodes_are_reported_in_the_field_that_0_4_uses() -> None:
-    assert json.loads(encode_news(NodeNews(older_than={"0.4": ["a:1"], "0.5": []})))["not_upgraded"] == ["a:1"]
-    assert decode_news(b'{"not_upgraded": []}').older_than == {"0.4": ()}, "it says nothing about 0.5"
 
 
 def test_the_texts_of_many_workers_are_shortened_so_that_each_is_listed() -> None:

@@ -20,12 +20,11 @@ def cluster(names: str, **options: Any) -> World:
     return world
 
 
-@pytest.mark.parametrize("is_new_cluster", [True, False])
-def test_a_number_without_a_previous_owner_is_clean_only_in_a_new_cluster(is_new_cluster: bool) -> None:
-    world = cluster("abc", is_new_cluster=is_new_cluster)
+def test_a_number_without_a_previous_owner_is_clean() -> None:
+    world = cluster("abc")
     assert world.counts() == {"a": 2, "b": 2, "c": 2}
     # The first volunteer passes on what it never applied, and the state that it found.
-    assert world.clean() == [is_new_cluster] * 6
+    assert world.clean() == [True] * 6
 
 
 def test_the_table_is_unused_until_a_node_that_may_own_knows_the_partition_count() -> None:

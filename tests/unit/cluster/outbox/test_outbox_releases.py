@@ -1,4 +1,4 @@
-"""The outbox shares its table with the released source of 0.2.0, the first version that has an outbox."""
+"""The outbox opens a table of format 2, the first that has one, and shares a table with the previous release."""
 
 from __future__ import annotations
 
@@ -7,15 +7,12 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
-from dataclasses import replace
 from pathlib import Path
 
 from quorate import handler, testing
-from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.outbox import Outbox
 from tests.chaos.upgrades.versioned_node import unpack_release
 
-TRACE = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 PRELUDE = """
 import os, sqlite3, quorate
 from quorate import Client, handler, testing
@@ -46,7 +43,7 @@ def run_released(folder: Path, program: str) -> str:
     return subprocess.check_output(command, cwd=folder, env=environment, text=True, timeout=100)
 
 
-def test_both_versions_use_one_table_and_the_old_relay_leaves_traced_rows_for_the_new_one(tmp_path: Path) -> None:
+def test_a_row_of_format_2_is_submitted(tmp_path: Path) -> None:
     unpack_release("0.2", tmp_path)
     run_released(tmp_path, WRITE)
     client = testing.MemoryClient()
@@ -55,21 +52,9 @@ def test_both_versions_use_one_table_and_the_old_relay_leaves_traced_rows_for_th
     relay.run_once()
     assert [(task.args, task.options["priority"]) for task in client.submitted] == [((1,), "high")]
 
-    with closing(sqlite3.connect(tmp_path / "shop.db", isolation_level=None)) as connection:
-        connection.execute("BEGIN")
-        outbox.submit(connection, ship, 2)
-        outbox.submit_call(connection, replace(new_task(ship, [3]), trace=TRACE))
-        connection.execute("UPDATE quorate_outbox SET task_key = NULL")
-        connection.commit()
-        assert run_released(tmp_path, RELAY) == "[2]\n"
-        assert connection.execute("SELECT refusals FROM quorate_outbox").fetchall() == [(0,)]
-        connection.execute("UPDATE quorate_outbox SET task_key = NULL, try_ms = 0")
-    relay.run_once()
-    assert [task.args for task in client.submitted] == [(1,), (3,)]
-
 
 def test_the_old_relay_submits_a_row_that_asks_for_a_check_of_its_option_keywords(tmp_path: Path) -> None:
-    unpack_release("0.2", tmp_path)
+    unpack_release("0.7", tmp_path)
     outbox = Outbox(testing.MemoryClient())
     with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
         outbox.create_table(connection)

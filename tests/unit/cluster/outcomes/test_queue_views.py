@@ -9,11 +9,9 @@ from typing import Any
 import pytest
 
 from quorate import Refused, RetryLater, TaskState, WaitTimeout, handler
-from quorate.cluster.compat.legacy_topics import legacy_topics
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, LaneLoad, NodeLoad
 from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
-from quorate.cluster.node.queues.local_tasks import named_partition, partition_name
 from quorate.cluster.node.queues.queue_counts import QueueCounter
 from quorate.cluster.node.queues.queue_messages import (
     MAGIC,
@@ -23,14 +21,7 @@ from quorate.cluster.node.queues.queue_messages import (
     decode_message,
     encode_message,
 )
-from quorate.cluster.node.queues.unfinished_pages import (
-    PAGE_BYTES_MAX,
-    FirstTasks,
-    PartitionRows,
-    Query,
-    merged_page,
-    parse_offsets,
-)
+from quorate.cluster.node.queues.unfinished_pages import PAGE_BYTES_MAX, FirstTasks, PartitionRows, Query, merged_page
 from quorate.cluster.values.log.queues import IndexSummary, QueueCount, QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
 from quorate.cluster.values.views import QueueView, UnfinishedView
@@ -202,12 +193,6 @@ def test_waiting_tasks_are_merged_oldest_first_and_continue_in_each_partition() 
     page = merged_page(Query("waiting", cursor="0:10,2:77", limit=3), partitions, is_complete=True)
     assert ([one.key for one in page.tasks], page.cursor) == ([1, 2, 3], "0:11,1:9,2:77")
     assert merged_page(Query("waiting"), partitions, is_complete=True).cursor == ""
-
-
-def test_every_partition_has_a_name_that_fits_in_a_cursor() -> None:
-    for topic in ("My.app_1.tasks", *legacy_topics("My.app_1")):
-        [name] = parse_offsets(f"{partition_name('My.app_1', (topic, 13))}:5")
-        assert named_partition("My.app_1", name) == (topic, 13)
 
 
 @pytest.mark.parametrize(("state", "cursor"), [("waiting", "0:1,"), ("running", "0:1,1:1"), ("delayed", "9" * 30)])

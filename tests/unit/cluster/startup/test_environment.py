@@ -11,3 +11,8 @@ def test_the_service_links_of_kubernetes_are_no_misspellings() -> None:
     names = [f"QUORATE_{service}_{suffix}" for service in ("WORKERS", "SUBMIT", "WEB_PROXY") for suffix in suffixes]
     assert misspelling_warnings(names) == []
     assert misspelling_warnings(["QUORATE_SUBMITS_PORT"])
+
+
+def test_the_variable_of_the_imitation_of_celery_gets_a_warning():
+    [warning] = misspelling_warnings(["QUORATE_CELERY_ALIAS"])
+    assert "the real Celery" in warning

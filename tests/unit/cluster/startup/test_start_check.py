@@ -82,17 +82,3 @@ def test_a_missing_plugin_directory_or_worker_token_is_reported(tmp_path: Path) 
     assert "no-plugins" in plugins
     [token] = problems(tmp_path, workers_listen="127.0.0.1:1", workers_token_file=tmp_path / "no-token")
     assert "no-token cannot be read" in token
-
-
-def test_a_celery_application_with_another_broker_fails_the_check_and_warns_in_a_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
-) -> None:
-    source = "from quorate.celery import Celery\nCelery('shop', broker='redis://:secret@cache').task(lambda: None)"
-    (tmp_path / "old_broker.py").write_text(source)
-    problem, *_ = reported(tmp_path, "--handlers old_broker")
-    assert "the broker redis://... is not supported" in problem
-    assert "secret" not in problem
-    assert "redis" not in str(reported(tmp_path, "--handlers old_broker", CELERY_BROKER_URL="quorate://"))
-    monkeypatch.syspath_prepend(tmp_path)
-    assert problems(tmp_path, handlers=("old_broker",)) == []  # loads the handlers as a node does
-    assert "<Celery shop> cannot submit tasks from this node" in capfd.readouterr().err

@@ -82,16 +82,15 @@ def test_a_snapshot_keeps_the_workers_their_fences_and_a_partial_manifest(ledger
     )
     assert [copy.table.is_current(session, epoch) for epoch in (2, 3)] == [False, True]
     assert dict(copy.machine.sessions.items())[session].is_guest
-    assert copy.table.protocol_min == ledger.table.protocol_min > 0
 
 
-def test_an_unused_table_is_not_in_a_snapshot_and_shuts_out_no_older_node(ledger):
+def test_an_unused_table_is_not_in_a_snapshot(ledger):
     unused = WorkerLedger()
     assert "not stored" in unused.attach()
     assert not any(name.startswith("workers") for name, _ in unused.machine.freeze())
     ledger.attach()
     ledger.machine.load(unused.machine.freeze())
-    assert (ledger.table.protocol_min, ledger.table.workers, ledger.table.manifests) == (0, {}, {})
+    assert (ledger.table.workers, ledger.table.manifests) == ({}, {})
 
 
 def test_two_hosts_can_store_one_manifest_concurrently(ledger):

@@ -5,11 +5,9 @@ from pathlib import Path
 import pytest
 
 from quorate.cluster.local.free_ports import free_addresses
-from quorate.consensus.config import LedgerConfig
+from quorate.consensus import KeyService
 from quorate.consensus.errors import DataDirectoryError
 from quorate.consensus.ledger.machine import LedgerMachine
-from quorate.consensus.replica.raft_thread import RaftThread
-from quorate.consensus.replica.wakeups import WakeupChains
 from quorate.consensus.storage.directory import open_storage
 from quorate.consensus.storage.disk import DirectoryDisk
 from quorate.consensus.storage.journal import SyncMode
@@ -27,19 +25,6 @@ def test_an_unreadable_snapshot_leaves_the_port_free(tmp_path: Path) -> None:
     writer.finish()
     storage.journal._destroy()
     with pytest.raises(DataDirectoryError) as failure:  # the traceback keeps the socket from being garbage-collected
-        RaftThread(
-            node,
-            [],
-            tmp_path,
-            cluster="c",
-            config=LedgerConfig(),
-            sync=SyncMode.ALWAYS,
-            tls=None,
-            joining=False,
-            ledger=LedgerMachine(),
-            wakeups=WakeupChains(),
-            on_failure=print,
-            on_message=print,
-        )
+        KeyService(node, [], tmp_path, cluster="c").start()
     SocketLinks(node, cluster="c").close()
     assert "cannot read" in str(failure.value)

@@ -12,7 +12,7 @@ from quorate.executor.running.ipc.result_row import ResultRow
 from quorate.executor.running.runners.exit_statuses import KillReason
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Send, Start
-from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.scheduling.scheduler import Scheduler, SchedulerSettings
 from quorate.executor.values.encoding.payload import encode_value
 from quorate.executor.values.task import Answer, Form, Lane, Outcome, Sample, Status, Task
 
@@ -23,7 +23,7 @@ class Books:
     def __init__(self, count: int, lease: int = 0) -> None:
         handlers = {"h": Handler(name="h", lane=Lane.CPU_SHORT)}
         self.labels = Labels(handlers)
-        self.scheduler = Scheduler(self.labels, handlers=handlers, workers=2, cores=2)
+        self.scheduler = Scheduler(self.labels, handlers, SchedulerSettings(workers=2, cores=2))
         self.outcomes = OutcomeTracker(self.scheduler)
         starts = [each for each in self.scheduler.instructions(0.0) if isinstance(each, Start)]
         self.runner = next(each.runner for each in starts if each.form is Form.PROCESS)
@@ -182,10 +182,10 @@ def test_an_abandoned_task_runs_until_its_code_has_stopped(event: str, lease: in
     rows = [ended(books.numbers[0], Status.TIMED_OUT)]
     assert books.outcomes.abandoned(books.runner, rows, 1.0, can_be_killed=can_be_killed)
     assert books.statuses() == {}
-    assert books.scheduler.find({1})
+    assert books.scheduler.runners.find({1})
     if event == "the code stops":
         books.outcomes.abandoned_stopped(books.runner, [99, *books.numbers], 1.5)
-    unanswered = [(number, Status.LOST) for number in books.scheduler.numbers(books.runner)]
+    unanswered = [(number, Status.LOST) for number in books.scheduler.runners.numbers(books.runner)]
     books.outcomes.runner_ended(books.runner, unanswered, name="n", how="h", killed=None, now=2.0)
     assert books.statuses() == {1: Status.TIMED_OUT}
     assert books.outcomes.counts[Status.TIMED_OUT] == 1

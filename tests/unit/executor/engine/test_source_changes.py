@@ -13,7 +13,7 @@ from quorate.executor.handlers.guarantee import Guarantee
 from quorate.executor.handlers.source import Source, of_modules
 from quorate.executor.scheduling.labels.labels import Labels
 from quorate.executor.scheduling.pools.instructions import Send, Start
-from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.scheduling.scheduler import Scheduler, SchedulerSettings
 from quorate.executor.values.task import Status, Task
 
 FIRST = of_modules(("shop",))
@@ -28,7 +28,10 @@ class World:
         known = self.table = HandlerTable({})
         self.now = 0.0
         self.scheduler = Scheduler(
-            Labels(known.handlers_and_checks), handlers=known.handlers_and_checks, workers=1, cores=2, source=FIRST
+            Labels(known.handlers_and_checks),
+            known.handlers_and_checks,
+            SchedulerSettings(workers=1, cores=2),
+            source=FIRST,
         )
         self.outcomes = OutcomeTracker(self.scheduler)
         sources = SourceVersions(FIRST)

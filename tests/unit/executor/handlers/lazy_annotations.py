@@ -6,7 +6,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from quorate import Batch, Call, Context, PayloadError, checks, convert, handler
-from quorate.celery import Celery
 from quorate.executor import testing
 from quorate.executor.running.worker_process.submitted_functions import SubmittedFunctions
 
@@ -32,21 +31,6 @@ def undeclared(amount: Decimal, context: Context, rows: int[str] = 0) -> Any:
     return amount + context.key
 
 
-app = Celery("shop")
-app.conf.task_always_eager = True
-finalized = []
-
-
-@app.task(bind=True)
-def refund(self: Any, amount: Decimal) -> Decimal:
-    return amount if self.request.retries else self.retry(args=[-amount], countdown=0)
-
-
-@app.on_after_finalize.connect
-def note(sender: Celery, amount: Decimal | None = None, **_: Any) -> None:
-    finalized.append(sender)
-
-
 @dataclass
 class Order:
     number: int
@@ -62,9 +46,6 @@ def main() -> None:
     assert testing.check(charge, Order(7), 2, key=7).answer is checks.Answer.DONE
     assert testing.run(charge_all, 1).value == 1
     assert testing.run(undeclared, 1, key=2).value == 3
-    assert refund.delay(1).get() == -1
-    app.on_after_finalize.send(app)
-    assert finalized == [app]
     functions = SubmittedFunctions()
     functions.announce("__main__:undeclared", "__main__", None)
     assert functions.find("__main__:undeclared").wants_context

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import subprocess
-import sys
 from datetime import UTC, datetime, timedelta, timezone
-from pathlib import Path
 from zoneinfo import ZoneInfo
 
 import msgpack
@@ -17,12 +14,10 @@ from hypothesis import strategies as st
 from quorate import PayloadError, TaskState, TaskStatus, new_task, testing
 from quorate.cluster.rpc import mirror, wire
 from quorate.cluster.rpc import quorate_pb2 as pb
-from quorate.cluster.values.formats.envelope import decode_envelope, encode_task
 from quorate.cluster.values.schedule import Schedule
 from quorate.executor import decode_value, encode_arguments, encode_value
 from quorate.executor.values.encoding.payload import CallShape, call_shape
 from quorate.executor.values.encoding.time_zones import join_zones
-from tests.chaos.upgrades.versioned_node import unpack_release
 
 BERLIN = ZoneInfo("Europe/Berlin")
 SUMMER = datetime(2026, 7, 1, 9, tzinfo=BERLIN)
@@ -83,18 +78,3 @@ def test_grpc_messages_carry_zones_beside_the_plain_payload() -> None:
     schedule = Schedule(name="daily", handler="remind", arguments=task.arguments)
     message = mirror.fill(pb.Schedule(), schedule)
     assert (message.arguments, mirror.read(Schedule, message)) == (plain, schedule)
-
-
-def test_a_node_of_0_2_reads_the_record_and_its_copy_keeps_the_zones(tmp_path: Path) -> None:
-    arguments = encode_arguments([SUMMER], {})
-    program = (
-        "import sys; from quorate.cluster.values import envelope; from quorate.executor import decode_arguments\n"
-        "assert envelope.__file__.startswith(sys.argv[1])\n"
-        "read = envelope.decode_envelope(bytes.fromhex(sys.argv[2]))\n"
-        "print(decode_arguments(read.arguments)[0][0].isoformat(), envelope.encode_envelope(read).hex())"
-    )
-    released = unpack_release("0.2", tmp_path)
-    words = [sys.executable, "-c", program, str(released), encode_task("remind", "", arguments, 0, 1).hex()]
-    moment, copy = subprocess.check_output(words, cwd=released, text=True).split()
-    assert moment == SUMMER.isoformat()
-    assert decode_envelope(bytes.fromhex(copy)).arguments == arguments

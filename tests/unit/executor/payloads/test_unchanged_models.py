@@ -5,9 +5,6 @@ import enum
 import itertools
 import json
 import pickle
-import subprocess
-import sys
-import tarfile
 import threading
 from collections import Counter, defaultdict
 from dataclasses import InitVar, dataclass, field
@@ -486,35 +483,16 @@ def test_damaged_repairs_are_a_payload_error_or_ignored() -> None:
             continue
 
 
-RELEASED = """
-import sys, pydantic
-from quorate import convert
-from quorate.executor import decode_value, encode_arguments, encode_value
-from quorate.executor.encoding import payload
-assert payload.__file__.startswith(sys.argv[1]), payload.__file__
-class Patch(pydantic.BaseModel):
-    name: str | None = None
-    email: str | None = None
-args, kwargs, typed = payload.decode_call(bytes.fromhex(sys.argv[2]))
-assert typed == {0} and convert(args[0], Patch) == Patch(name="ann") and repr(kwargs["at"].tzinfo).endswith("Berlin')")
-assert decode_value(bytes.fromhex(sys.argv[3])) == {"name": "ann", "email": None}
-print(encode_arguments([Patch(name="ann")], {}).hex(), encode_value(Patch(name="ann")).hex())
-"""
-
-
 @pytest.mark.parametrize("value", [Money(cents=3), Patch(name="ann"), Receipt(total=5)], ids=repr)
 def test_the_data_is_what_release_0_3_sends(value: BaseModel) -> None:
     data = msgpack.packb([[value.model_dump(by_alias=False, round_trip=True)], {}])
     assert without_repairs(encode_arguments([value], {})) == join_zones(data, encode_zones([], [0]))
 
 
-def test_release_0_3_and_this_version_read_each_others_models(tmp_path: Path) -> None:
-    with tarfile.open(Path(__file__).parents[3] / "released/0.3-source.tar.xz") as source:
-        source.extractall(tmp_path)
+def test_a_model_that_format_3_stored_is_read() -> None:
     patch = Patch(name="ann")
-    ours = (encode_arguments([patch], {"at": NINE}).hex(), encode_value(patch).hex())
-    words = subprocess.check_output([sys.executable, "-c", RELEASED, str(tmp_path), *ours], cwd=tmp_path, text=True)
-    arguments, result = map(bytes.fromhex, words.split())
+    arguments = bytes.fromhex("c19181a574797065649100929182a46e616d65a3616e6ea5656d61696cc080")
+    result = bytes.fromhex("82a46e616d65a3616e6ea5656d61696cc0")
     receive = handler(name="released patch")(receiver(Patch))
     HandlerCall(registered()["released patch"], "released patch").call_plain(arguments)
     assert receive.received == convert(decode_value(result), Patch) == patch

@@ -122,7 +122,10 @@ def test_a_queue_without_a_free_slot_is_not_topped_up() -> None:
 
 def test_batches_leave_part_of_the_total_to_other_handlers() -> None:
     desk = desk_of(BULK, workers=8)
-    assert Capacity(desk.core.snapshot(), desk.core.view.profile, total=QUEUE_TASKS_MAX + 250).room("bulk") == 2 * SIZE
+    assert (
+        Capacity(desk.core.reports.snapshot(), desk.core.view.profile, total=QUEUE_TASKS_MAX + 250).room("bulk")
+        == 2 * SIZE
+    )
 
 
 def test_a_batch_that_lost_its_slot_is_given_back_and_does_not_wait_again() -> None:
@@ -157,7 +160,7 @@ def test_a_rate_limit_counts_calls() -> None:
 def test_the_label_describes_calls_and_each_task_is_charged_its_share() -> None:
     desk = desk_of(replace(BULK, lane=None))
     for _ in range(60):
-        desk.core.measured("bulk", "", [Sample(1.0, 1.0)], SIZE, desk.now)
+        desk.core.feedback.measured("bulk", "", [Sample(1.0, 1.0)], SIZE, desk.now)
     assert desk.labels.lane("bulk", "") is Lane.CPU_LONG
     assert desk.labels.statistics()["bulk"].count == 60
     assert capacity(desk).mean_s("bulk") == pytest.approx(1.0 / SIZE)
@@ -210,16 +213,16 @@ def test_a_batch_that_has_filled_in_the_callers_backlog_starts_when_its_parts_st
 def test_an_outage_gets_single_calls_at_a_falling_rate_until_one_succeeds() -> None:
     desk = Desk(BULK, uses_admission=True)
     for _ in range(2):  # as many as one bad task causes
-        desk.core.batch_failed("bulk", desk.now)
+        desk.core.feedback.batch_failed("bulk", desk.now)
     assert capacity(desk).room("bulk") >= SIZE
-    desk.core.batch_failed("bulk", desk.now)
+    desk.core.feedback.batch_failed("bulk", desk.now)
     for step in range(1, 1200):
         desk.turn(step / 20)
         desk.offer("bulk", capacity(desk).room("bulk"))
         calls = drain(desk)
     assert set(calls) == {1}
     assert 40 < len(calls) < 80
-    desk.core.measured("bulk", "", [Sample(0.05, 0.0)], 1, desk.now)
+    desk.core.feedback.measured("bulk", "", [Sample(0.05, 0.0)], 1, desk.now)
     assert capacity(desk).room("bulk") >= SIZE - 1
     assert desk.core.backlog.rates == {}
 
@@ -229,7 +232,7 @@ def test_a_partly_filled_batch_has_no_room_while_the_workers_fail() -> None:
     desk.importing.add(Form.PROCESS)
     for _ in range(FAILED_STARTS_MAX):
         desk.turn(desk.now + 60.0)
-        for runner in desk.core.runners():
+        for runner in desk.core.reports.runners():
             desk.core.gone(runner.number, desk.now, early=True, why="the model is missing")
     reserved = capacity(desk)
     reserved.reserve("bulk", "", 1)

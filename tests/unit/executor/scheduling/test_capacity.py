@@ -32,7 +32,7 @@ def desk_of(*handlers: Handler, workers: int = 2, brief_s: float = 0.001) -> Des
 
 
 def capacity(desk: Desk) -> Capacity:
-    return Capacity(desk.core.snapshot(), desk.core.view.profile)
+    return Capacity(desk.core.reports.snapshot(), desk.core.view.profile)
 
 
 def tune(desk: Desk, limits: Limits) -> None:
@@ -49,10 +49,10 @@ def surplus(desk: Desk, checks: tuple[str, ...] = ()) -> list[int]:
 def test_runs_that_fail_immediately_have_less_room_until_they_succeed_again() -> None:
     desk = desk_of(brief_s=0.00001)
     healthy_room, healthy_message = capacity(desk).room("brief"), desk.core.labels.batch_tasks("brief", "")
-    desk.core.measured("brief", "", [], 100, desk.now, unsuccessful=100)
+    desk.core.feedback.measured("brief", "", [], 100, desk.now, unsuccessful=100)
     assert 100 < capacity(desk).room("brief") < healthy_room / 10
     assert desk.core.labels.batch_tasks("brief", "") == healthy_message
-    desk.core.measured("brief", "", [], 100, desk.now)
+    desk.core.feedback.measured("brief", "", [], 100, desk.now)
     assert capacity(desk).room("brief") == healthy_room
 
 
@@ -182,11 +182,11 @@ def test_an_empty_rate_bucket_is_not_forgotten_while_the_backlog_is_outside() ->
 def test_a_task_that_waits_for_a_subtask_lends_its_room() -> None:
     desk = desk_of(LONG, workers=1)
     desk.offer("long")
-    before, [runner] = desk.core.snapshot(), desk.busy()
-    desk.core.set_waiting(runner, desk.core.numbers(runner)[0], waits=True)
+    before, [runner] = desk.core.reports.snapshot(), desk.busy()
+    desk.core.set_waiting(runner, desk.core.runners.numbers(runner)[0], waits=True)
     desk.turn()
     assert capacity(desk).room("long") == 1
-    assert desk.core.snapshot().may_have_more_room_than(before)
+    assert desk.core.reports.snapshot().may_have_more_room_than(before)
 
 
 def test_room_follows_remote_workers_and_their_tasks_are_returned_when_the_last_leaves() -> None:
@@ -262,12 +262,12 @@ def test_brief_batches_do_not_starve_an_admitted_long_task() -> None:
 def test_offered_tasks_count_before_and_after_the_executor_accepts_them() -> None:
     desk, intake = desk_of(LONG), Intake()
     intake.open(threading.Thread())
-    intake.publish({}, accepted=0, ended=0, snapshot=desk.core.snapshot())
+    intake.publish({}, accepted=0, ended=0, snapshot=desk.core.reports.snapshot())
     intake.offer([Task(1, 1, 1, "long", b"")])
     intake.take()
     desk.offer("long")
     assert intake.capacity(desk.core.view.profile).room("long") == 1
-    intake.publish({}, accepted=1, ended=0, snapshot=desk.core.snapshot())
+    intake.publish({}, accepted=1, ended=0, snapshot=desk.core.reports.snapshot())
     assert intake.capacity(desk.core.view.profile).room("long") == 1
     intake.close()
     assert intake.capacity(desk.core.view.profile).room("long") == 0

@@ -95,7 +95,7 @@ def test_local_work_is_never_limited():
 def test_the_scheduler_applies_the_limit_and_gives_its_reason():
     scheduled = Scheduled(SATURATED["it queues"], 0).run(30)
     assert scheduled.concurrency(20, 30) <= 2 * CAPACITY
-    assert any(reason.why.startswith("the service is saturated") for reason in scheduled.scheduler.reasons())
+    assert any(reason.why.startswith("the service is saturated") for reason in scheduled.scheduler.reports.reasons())
 
 
 def test_the_scheduler_keeps_its_slots_full_despite_timeouts():

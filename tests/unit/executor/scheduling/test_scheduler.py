@@ -15,7 +15,7 @@ from quorate.executor.scheduling.overrun_watch import BLOCKED_S_MAX, HARD_AFTER_
 from quorate.executor.scheduling.pools.instructions import Drain, Instruction, Kill, Recall, Renice, Resize, Send, Start
 from quorate.executor.scheduling.pools.replacements import REPEATED, WINDOW_S
 from quorate.executor.scheduling.pools.upkeep import BUSY_GROWTH_S, RSS_GROWTH_BYTES_MAX, STARTUP_S_MAX
-from quorate.executor.scheduling.scheduler import Scheduler
+from quorate.executor.scheduling.scheduler import Scheduler, SchedulerSettings
 from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Form, Lane, Level, Limits, Sample, Status, Task
 from tests.lanes.accounting import check_counters
@@ -34,7 +34,9 @@ class Desk:
         self.handlers = {handler.name: handler for handler in handlers}
         self.labels = Labels(self.handlers)
         self.core = Scheduler(
-            self.labels, handlers=self.handlers, workers=workers, cores=2, slots=slots, uses_admission=uses_admission
+            self.labels,
+            self.handlers,
+            SchedulerSettings(workers=workers, cores=2, slots=slots, uses_admission=uses_admission),
         )
         self.sent: dict[int, list[Send]] = {}
         self.told: list[Instruction] = []
@@ -75,17 +77,17 @@ class Desk:
     def learn(self, handler: str, wall_s: float, kind: str = "") -> None:
         """Enough runs to know it."""
         for _ in range(60):
-            self.core.measured(handler, kind, [Sample(wall_s, wall_s)], 1, self.now)
+            self.core.feedback.measured(handler, kind, [Sample(wall_s, wall_s)], 1, self.now)
 
     def look(self, runner: int, after_s: float) -> list[Instruction]:
         """The first task of this runner runs for so long."""
         self.now += after_s
-        first = self.core.numbers(runner)[0]
+        first = self.core.runners.numbers(runner)[0]
         self.core.inspect_running(runner, [(first, self.now - after_s)], self.now)
         return self.turn()
 
     def end(self, runner: int) -> list[Instruction]:
-        self.core.ended(runner, self.core.numbers(runner), self.now)
+        self.core.ended(runner, self.core.runners.numbers(runner), self.now)
         return self.turn()
 
     def beat(self, runner: int, rss_bytes: int, **more: int) -> None:
@@ -100,16 +102,16 @@ class Desk:
         """Run one task, with a heartbeat during the run and none after it."""
         ((runner, _),) = sends(self.offer(handler))
         self.beat(runner, peak_mib * MIB)
-        self.core.ended(runner, self.core.numbers(runner), self.now)
+        self.core.ended(runner, self.core.runners.numbers(runner), self.now)
         self.read_memory(runner, kept_mib * MIB)
         return bool(of(self.turn(), Drain))
 
     def form(self, runner: int) -> Form:
-        [found] = [view.form for view in self.core.runners() if view.number == runner]
+        [found] = [view.form for view in self.core.reports.runners() if view.number == runner]
         return found
 
     def busy(self) -> list[int]:
-        return [view.number for view in self.core.runners() if view.running]
+        return [view.number for view in self.core.reports.runners() if view.running]
 
 
 def sends(told: Sequence[Instruction]) -> list[tuple[int, list[int]]]:
@@ -217,7 +219,7 @@ def test_a_short_task_that_goes_on_counts_as_long_and_a_spare_makes_the_reserve_
     told = desk.look(runner, 0.25)
     assert len(sends(told)) == 1
     assert len(of(told, Start)) == 1
-    assert any("treat a running task as long" in reason.decision for reason in desk.core.reasons())
+    assert any("treat a running task as long" in reason.decision for reason in desk.core.reports.reasons())
 
 
 def test_a_runner_is_niced_only_when_its_task_goes_on_and_on() -> None:
@@ -241,12 +243,12 @@ def test_what_waits_behind_a_stuck_task_is_recalled_and_keeps_its_place() -> Non
     desk.learn("brief", 0.00001)
     desk.offer("brief", 300)
     runner = desk.busy()[0]
-    numbers = desk.core.numbers(runner)
+    numbers = desk.core.runners.numbers(runner)
     (recall,) = of(desk.look(runner, 0.06), Recall)
     assert isinstance(recall, Recall)
     assert recall.numbers == numbers[1:]
     desk.core.returned(runner, recall.numbers, desk.now)
-    assert desk.core.numbers(runner) == numbers[:1]
+    assert desk.core.runners.numbers(runner) == numbers[:1]
     other = next(each for each in desk.busy() if each != runner)
     told = desk.end(other)
     assert [seq for _, batch in sends(told) for seq in batch][:63] == list(range(2, 65))
@@ -267,12 +269,12 @@ def test_a_task_that_outlives_its_time_out_is_killed_with_its_runner() -> None:
 def test_a_runner_that_dies_is_replaced_and_its_tasks_wait_again_with_their_age() -> None:
     desk = Desk(SHORT, workers=2)
     ((runner, (seq,)),) = sends(desk.offer("short"))
-    desk.core.returned(runner, desk.core.numbers(runner), 1.0)
+    desk.core.returned(runner, desk.core.runners.numbers(runner), 1.0)
     desk.core.gone(runner, 1.0, early=False, why="signal 9")
     told = desk.turn(1.0)
     assert len(of(told, Start)) == 1
     assert [numbers for _, numbers in sends(told)] == [[seq]]
-    assert any("signal 9" in reason.why for reason in desk.core.reasons())
+    assert any("signal 9" in reason.why for reason in desk.core.reports.reasons())
 
 
 def test_who_ends_its_process_pays_for_the_new_one() -> None:
@@ -282,7 +284,7 @@ def test_who_ends_its_process_pays_for_the_new_one() -> None:
     desk.offer("poison", 50)
     desk.offer("short", 50)
     runner = desk.busy()[0]
-    desk.core.ended(runner, desk.core.numbers(runner), 0.01)
+    desk.core.ended(runner, desk.core.runners.numbers(runner), 0.01)
     desk.core.gone(runner, 0.01, early=False)
     told = desk.turn(0.01)
     for _ in range(20):
@@ -295,7 +297,7 @@ def test_who_ends_its_process_pays_for_the_new_one() -> None:
 
 def test_early_deaths_are_answered_more_and_more_slowly_until_one_says_hello() -> None:
     desk = Desk(SHORT, workers=1)
-    for view in desk.core.runners():
+    for view in desk.core.reports.runners():
         desk.core.gone(view.number, 0.0, early=True)
     assert desk.core.instructions(0.05) == []
     starts = of(desk.core.instructions(0.5), Start)
@@ -309,7 +311,7 @@ def test_early_deaths_are_answered_more_and_more_slowly_until_one_says_hello() -
 def test_the_backoff_grows_although_each_runner_was_ready_before_it_crashed() -> None:
     desk, starts = Desk(SHORT, workers=1), 0
     for step in range(600):
-        for view in desk.core.runners():
+        for view in desk.core.reports.runners():
             desk.core.gone(view.number, desk.now, early=True)
         starts += len(of(desk.turn(step / 10), Start))
     assert starts < 50
@@ -320,13 +322,13 @@ def test_the_backoff_stays_short_while_the_other_runners_finish_tasks() -> None:
     for step in range(1, 20):
         [(runner, _)] = sends(desk.offer("short"))
         desk.end(runner)
-        desk.core.gone(desk.core.runners()[-1].number, desk.now, early=True)
+        desk.core.gone(desk.core.reports.runners()[-1].number, desk.now, early=True)
         assert len(of(desk.turn(step * 0.15), Start)) == 1
 
 
 def test_a_runner_that_says_nothing_is_given_up() -> None:
     desk = Desk(SHORT, workers=1)
-    desk.core.gone(desk.core.runners()[0].number, 1.0, early=False)
+    desk.core.gone(desk.core.reports.runners()[0].number, 1.0, early=False)
     (start,) = of(desk.core.instructions(1.0), Start)
     assert isinstance(start, Start)
     desk.core.tick(1.0 + STARTUP_S_MAX + 0.6)
@@ -340,7 +342,7 @@ def test_a_retired_runner_keeps_its_tasks_and_is_replaced() -> None:
     ((runner, _),) = sends(desk.offer("short"))
     desk.core.retire(runner, "a task did not stop", desk.now)
     assert [type(each) for each in desk.turn()] == [Drain, Start]
-    assert len(desk.core.numbers(runner)) == 1
+    assert len(desk.core.runners.numbers(runner)) == 1
 
 
 def test_working_memory_is_not_a_leak() -> None:
@@ -375,7 +377,7 @@ def test_a_runner_whose_tasks_always_overlap_is_replaced_only_if_its_growth_last
     def is_replaced(after_s: float, rss_bytes: int) -> bool:
         desk.now += after_s
         desk.offer("aio")
-        desk.core.ended(runner, desk.core.numbers(runner)[:1], desk.now)
+        desk.core.ended(runner, desk.core.runners.numbers(runner)[:1], desk.now)
         desk.beat(runner, rss_bytes)
         return bool(of(desk.turn(), Drain))
 
@@ -387,12 +389,12 @@ def test_a_runner_whose_tasks_always_overlap_is_replaced_only_if_its_growth_last
 
 def test_a_coroutine_with_slow_steps_keeps_its_concurrency_away_from_its_neighbors() -> None:
     desk = Desk(Handler(name="aio", is_async=True), Handler(name="other", is_async=True))
-    desk.core.measured("aio", "", [Sample(2.0, 0.03, 1.97, step_s=0.03)] * 3, 3, desk.now)
+    desk.core.feedback.measured("aio", "", [Sample(2.0, 0.03, 1.97, step_s=0.03)] * 3, 3, desk.now)
     for _ in range(100):  # idle pools shrink
         desk.turn(desk.now + 1)
     desk.offer("aio", 300)
     desk.turn(desk.now + 1)
-    assert sum(len(desk.core.numbers(runner)) for runner in desk.busy()) >= 250
+    assert sum(len(desk.core.runners.numbers(runner)) for runner in desk.busy()) >= 250
     loops = desk.busy()
     ((shared, _),) = sends(desk.offer("other"))
     assert shared not in loops
@@ -404,7 +406,7 @@ def test_the_tasks_that_have_not_started_follow_their_handler_out_of_the_shared_
     desk.offer("aio", 3)
     desk.beat(shared, MIB)
     assert not of(desk.turn(), Recall)
-    desk.core.measured("aio", "", [Sample(2.0, 0.03, 1.97, step_s=0.03)] * 2, 2, desk.now)
+    desk.core.feedback.measured("aio", "", [Sample(2.0, 0.03, 1.97, step_s=0.03)] * 2, 2, desk.now)
     desk.turn()
     for _ in range(2):
         desk.beat(shared, MIB)
@@ -418,7 +420,7 @@ def test_a_task_that_blocks_its_event_loop_finishes_there_and_its_handler_moves_
     for form in (Form.LOOP, Form.IO_PROCESS):
         ((runner, _),) = sends(desk.offer("aio"))
         for _ in range(3):
-            desk.beat(runner, MIB, stuck=desk.core.numbers(runner)[0])
+            desk.beat(runner, MIB, stuck=desk.core.runners.numbers(runner)[0])
         told = desk.turn()
         assert (of(told, Kill), of(told, Drain)) == ([], [Drain(runner=runner)])
         assert (desk.labels.form("aio", ""), desk.labels.is_separate("aio", "")) == (form, True)
@@ -444,10 +446,10 @@ def test_running_tasks_show_within_seconds_how_many_can_run(threads, busy_cores,
     desk.offer("slow", 500)
     for now in (half / 2 for half in range(1, 16)):
         for runner in list(desk.sent):
-            desk.core.inspect_running(runner, [(number, 0.0) for number in desk.core.numbers(runner)], now)
+            desk.core.inspect_running(runner, [(number, 0.0) for number in desk.core.runners.numbers(runner)], now)
             desk.core.heartbeat(runner, MIB, 0.0, now, busy_cores=busy_cores)
         desk.turn(now)
-    assert running <= sum(len(desk.core.numbers(runner)) for runner in desk.sent) <= running + 3
+    assert running <= sum(len(desk.core.runners.numbers(runner)) for runner in desk.sent) <= running + 3
 
 
 def test_what_died_twice_runs_alone_in_a_process() -> None:
@@ -478,7 +480,7 @@ def test_a_handler_at_its_limit_waits_and_its_lane_goes_on() -> None:
     desk = Desk(Handler(name="one", lane=Lane.CPU_SHORT, max_running=1), SHORT, workers=2)
     assert len(sends(desk.offer("one", 5))) == 1
     assert len(sends(desk.offer("short", 1))) == 1
-    assert desk.core.rooms()[Lane.CPU_SHORT] > 100
+    assert desk.core.reports.rooms()[Lane.CPU_SHORT] > 100
     desk.core.tune(Limits(handlers={"one": 0}), desk.now)
     desk.end(desk.busy()[0])
     assert not any(task.seq == 2 for batches in desk.sent.values() for each in batches for task in each.tasks)
@@ -496,7 +498,7 @@ def test_a_rate_holds_for_brief_tasks_and_for_others(wall_s: float) -> None:
     for step in range(100):
         desk.turn(1.0 + step * 0.05)
         for runner in desk.sent:
-            if desk.core.numbers(runner):
+            if desk.core.runners.numbers(runner):
                 desk.end(runner)
     started = sum(len(send.tasks) for sends in desk.sent.values() for send in sends)
     assert 190 <= started <= 205
@@ -515,7 +517,7 @@ def test_the_lower_of_the_declared_and_the_operators_rate_applies(declared: floa
     for step in range(100):
         desk.turn(1.0 + step * 0.05)
         for runner in desk.sent:
-            if desk.core.numbers(runner):
+            if desk.core.runners.numbers(runner):
                 desk.end(runner)
     assert 190 <= sum(len(send.tasks) for sends in desk.sent.values() for send in sends) <= 205
 
@@ -537,7 +539,7 @@ def test_the_label_of_an_unloaded_handler_may_still_change() -> None:
     del desk.handlers["brief"]
     desk.core.reassign_queues(desk.now)
     desk.learn("brief", 5.0)
-    assert [label.lane for label in desk.core.label_changes()] == [Lane.CPU_LONG]
+    assert [label.lane for label in desk.core.feedback.label_changes()] == [Lane.CPU_LONG]
     desk.end(runner)
     desk.handlers["brief"] = BRIEF
     desk.core.reassign_queues(desk.now)
@@ -548,7 +550,7 @@ def test_what_is_paused_waits_until_it_is_not() -> None:
     desk = Desk(SHORT, LONG, workers=2)
     desk.core.tune(Limits(paused_handlers=frozenset(["short"]), paused_lanes=frozenset([Lane.CPU_LONG])), 0.0)
     assert sends([*desk.offer("short", 2), *desk.offer("long", 2)]) == []
-    assert desk.core.rooms()[Lane.CPU_LONG] == 0
+    assert desk.core.reports.rooms()[Lane.CPU_LONG] == 0
     desk.core.tune(Limits(), 0.0)
     assert len(sends(desk.turn())) == 3
 
@@ -579,10 +581,10 @@ def test_a_label_that_changes_moves_what_waits_and_is_told() -> None:
     desk.offer("turns", 10)
     for runner in desk.busy():
         desk.look(runner, 0.3)
-    lanes = desk.core.lanes()
+    lanes = desk.core.reports.lanes()
     assert (lanes[Lane.CPU_SHORT].queued, lanes[Lane.CPU_LONG].queued) == (0, 7)  # one more of it runs
-    assert [label.lane for label in desk.core.label_changes()] == [Lane.CPU_LONG]
-    assert desk.core.label_changes() == []
+    assert [label.lane for label in desk.core.feedback.label_changes()] == [Lane.CPU_LONG]
+    assert desk.core.feedback.label_changes() == []
 
 
 def test_until_the_runners_of_its_new_form_are_ready_a_handler_is_served_where_it_was() -> None:
@@ -591,7 +593,7 @@ def test_until_the_runners_of_its_new_form_are_ready_a_handler_is_served_where_i
     ((first, _),) = sends(desk.offer("web"))
     desk.end(first)
     for _ in range(60):
-        desk.core.measured("web", "", [Sample(0.012, 0.0, blocked_s=0.012)], 1, desk.now)
+        desk.core.feedback.measured("web", "", [Sample(0.012, 0.0, blocked_s=0.012)], 1, desk.now)
     assert desk.core.labels.form("web", "") is Form.THREADS
 
     ((runner, _),) = sends(desk.offer("web"))
@@ -606,7 +608,7 @@ def test_a_task_is_found_where_it_is() -> None:
     desk = Desk(SHORT, workers=1)
     told = sends(desk.offer("short", 3))
     assert [task.seq for task in desk.core.backlog.withdraw(lambda task: task.seq in (1, 3), 0.0)] == [3]
-    assert desk.core.find({1, 3}) == [(told[0][0], 1)]
+    assert desk.core.runners.find({1, 3}) == [(told[0][0], 1)]
     assert desk.core.backlog.withdraw(lambda task: task.seq == 3, 0.0) == []
 
 
@@ -652,17 +654,17 @@ def test_short_of_memory_there_is_no_room_and_no_spare() -> None:
     desk.core.update_pressure(MemoryUse(85, 100), 0.0, 0.0)
     desk.look(first, 0.3)
     assert sends([*desk.look(second, 0.3), *desk.offer("short", 1)]) == []
-    assert not any(desk.core.rooms().values())
+    assert not any(desk.core.reports.rooms().values())
     desk.core.update_pressure(MemoryUse(50, 100), 0.0, 0.0)
     assert len(sends(desk.turn())) == 1
 
 
 def test_statistics_say_how_much_work_waits() -> None:
     desk = Desk(BRIEF, workers=2)
-    assert desk.core.lanes()[Lane.CPU_SHORT].mean_s == 0.0
+    assert desk.core.reports.lanes()[Lane.CPU_SHORT].mean_s == 0.0
     desk.learn("brief", 0.01)
     desk.offer("brief", 103)
-    lane = desk.core.lanes()[Lane.CPU_SHORT]
+    lane = desk.core.reports.lanes()[Lane.CPU_SHORT]
     assert (lane.queued, lane.running, lane.slots) == (100, 3, 3)
     assert lane.backlog_s == pytest.approx(1.0, rel=0.05)
     assert lane.mean_s == pytest.approx(0.01, rel=0.05)
@@ -691,7 +693,7 @@ def test_threads_end_tasks_of_several_batches_in_any_order_and_each_place_is_fre
     # Then
     assert None not in got
     desk.turn()
-    assert set(one + other).isdisjoint(desk.core.numbers(runner))
+    assert set(one + other).isdisjoint(desk.core.runners.numbers(runner))
 
 
 def test_tasks_of_several_batches_go_back_in_any_order() -> None:
@@ -703,7 +705,7 @@ def test_tasks_of_several_batches_go_back_in_any_order() -> None:
     desk.core.returned(sent[0].runner, [*one[:-1], *other[:-1], one[-1], other[-1]], desk.now)
     for pool in desk.core.pools.values():
         check_counters(pool)
-    assert set(one + other).isdisjoint(desk.core.numbers(sent[0].runner))
+    assert set(one + other).isdisjoint(desk.core.runners.numbers(sent[0].runner))
 
 
 IMAGES = Source(name="images", parts=("images",))
@@ -766,6 +768,6 @@ def test_without_any_source_its_lanes_are_empty() -> None:
     """The last one may be disabled."""
     desk = Desk(SHORT)
     desk.core.drop(PLAIN, desk.now)
-    for runner in desk.core.runners():
+    for runner in desk.core.reports.runners():
         desk.core.gone(runner.number, desk.now, early=False)
-    assert {(one.slots, one.queued, one.median_wait_s) for one in desk.core.lanes().values()} == {(0, 0, 0.0)}
+    assert {(one.slots, one.queued, one.median_wait_s) for one in desk.core.reports.lanes().values()} == {(0, 0, 0.0)}

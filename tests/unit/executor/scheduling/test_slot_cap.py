@@ -71,11 +71,11 @@ def test_waiting_parents_do_not_count() -> None:
     for _ in range(LENT_MAX + 5):
         assert capacity(desk).room("loop") == 1
         [(runner, _)] = sends(desk.offer("loop"))
-        before = desk.core.snapshot()
-        desk.core.set_waiting(runner, desk.core.numbers(runner)[-1], waits=True)
+        before = desk.core.reports.snapshot()
+        desk.core.set_waiting(runner, desk.core.runners.numbers(runner)[-1], waits=True)
         desk.turn()
-        assert desk.core.snapshot().may_have_more_room_than(before)
-    desk.core.set_waiting(runner, desk.core.numbers(runner)[0], waits=False)
+        assert desk.core.reports.snapshot().may_have_more_room_than(before)
+    desk.core.set_waiting(runner, desk.core.runners.numbers(runner)[0], waits=False)
     assert capacity(desk).room("loop") == 0
     assert not sends(desk.offer("loop"))
 
@@ -143,10 +143,10 @@ def test_long_tasks_get_every_slot_again_when_short_ones_have_stopped() -> None:
     desk = capped(4)
     run_a_short_task(desk)
     assert len(sends(desk.offer("loop", 4))) == 3
-    before = desk.core.snapshot()
+    before = desk.core.reports.snapshot()
     desk.now += RESERVE_FOR_S
     desk.core.tick(desk.now)
-    assert desk.core.snapshot().may_have_more_room_than(before)
+    assert desk.core.reports.snapshot().may_have_more_room_than(before)
     assert len(sends(desk.turn())) == 1
 
 
@@ -162,6 +162,6 @@ def test_a_waiting_parent_leaves_its_slot_to_another_long_task() -> None:
     run_a_short_task(desk)
     [(runner, _)] = sends(desk.offer("loop"))
     assert capacity(desk).room("loop") == 0
-    desk.core.set_waiting(runner, desk.core.numbers(runner)[-1], waits=True)
+    desk.core.set_waiting(runner, desk.core.runners.numbers(runner)[-1], waits=True)
     assert capacity(desk).room("loop") == 1
     assert len(sends(desk.offer("loop"))) == 1

@@ -39,7 +39,7 @@ HELLO = ["hello", PROTOCOL, "process", packb([FIELDS])]
 @pytest.mark.parametrize(
     ("message", "said"),
     [
-        (["done", [1, 2], [[2, *SAMPLE]]], TasksDone(numbers=[1, 2], samples=[[2, *SAMPLE]])),
+        (["done", [1, 2], [[2, *SAMPLE]]], TasksDone(numbers=[1, 2], samples=[(2, *SAMPLE)])),
         (["done", [], []], TasksDone(numbers=[], samples=[])),
         (["ended", [ROW, PLAIN]], TasksEnded(rows=[READ_ROW, ResultRow(*PLAIN)])),
         (["abandoned", [PLAIN]], TasksAbandoned(rows=[ResultRow(*PLAIN)])),
@@ -47,7 +47,7 @@ HELLO = ["hello", PROTOCOL, "process", packb([FIELDS])]
         (["recalled", []], TasksRecalled(numbers=[])),
         (
             ["beat", 5, 0.5, 0, 1.5, 7, [[3, 6, 1]]],
-            Heartbeat(rss_bytes=5, gil_wait_s=0.5, stuck=0, busy_cores=1.5, programs_bytes=7, programs=[[3, 6, 1]]),
+            Heartbeat(rss_bytes=5, gil_wait_s=0.5, stuck=0, busy_cores=1.5, programs_bytes=7, programs=[(3, 6, 1)]),
         ),
         (["progress", 1, 1.0, None, "n"], TaskProgress(number=1, done=1.0, total=None, note="n")),
         (["refused", "why"], WorkerFailed(why="why")),
@@ -85,7 +85,7 @@ def changed(row: list[Any], at: int, value: object) -> list[Any]:
         ["ended", [changed(ROW, 1, "unheard of")]],
         ["ended", [changed(ROW, 1, [])]],
         ["ended", [changed(ROW, 5, SAMPLE[1:])]],
-        ["ended", [changed(ROW, 7, [["E"], None])]],
+        ["ended", [changed(ROW, 7, [["E"], None, False, None, b"", 1])]],
         ["ended", [changed(ROW, 7, [[1], None, False, None, b""])]],
         ["ended", [changed(ROW, 7, [["E"], None, False, "text", b""])]],
         ["ended", [changed(ROW, 7, [["E"], None, False, None, "text"])]],

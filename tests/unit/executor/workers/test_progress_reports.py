@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from quorate.executor import Context
-from quorate.executor.running.worker_process.reporting.progress_reports import REPORT_EVERY_S, ProgressReports
+from quorate.executor.running.worker_process.side_thread import REPORT_EVERY_S, ProgressReports
 
 
 class Board:

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 from quorate.executor.running.worker_process.fork_guard import ForkGuard
-from quorate.executor.running.worker_process.forms.steps import MeasuredCoroutine
+from quorate.executor.running.worker_process.forms.coroutine_task import MeasuredCoroutine
 from quorate.executor.running.worker_process.reporting.thread_clocks import Clocks, ThreadClocks
 from tests.timing import assert_fast_once
 

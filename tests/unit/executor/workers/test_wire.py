@@ -10,7 +10,6 @@ from quorate.executor.running.ipc.result_row import ResultRow
 from quorate.executor.running.remote_workers.wire import (
     HANDLERS_MAX,
     as_messages,
-    handler_terms,
     read_handlers,
     read_task_ends,
     run_message,
@@ -28,13 +27,29 @@ def test_a_declaration_survives_the_way() -> None:
         version="3",
         is_async=True,
         max_running=4,
+        max_rate=0.5,
+        finishes_when_cancelled=True,
         returns_none=True,
         retry=Retry(
             max_attempts=7, base_s=2.0, cap_s=30.0, on={"shop.Busy": Retry(max_attempts=99)}, never=("ValueError",)
         ),
         check=CheckTerms(when=CheckWhen.ALWAYS, is_fencing=True, settle_s=3.0, timeout_s=4.0, is_async=True),
     )
-    hello = pb.WorkerHello(slots=1, handlers=[handler_terms(handler)])
+    rules = [pb.RetryRule(error="shop.Busy", max_attempts=99, base_s=Retry().base_s, cap_s=Retry().cap_s)]
+    terms = pb.HandlerTerms(
+        name="pay",
+        lane="io-long",
+        guarantee="exactly-once",
+        timeout_s=2.5,
+        version="3",
+        max_running=4,
+        max_rate=0.5,
+        finishes_when_cancelled=True,
+        returns_none=True,
+        retry=pb.RetryTerms(max_attempts=7, base_s=2.0, cap_s=30.0, rules=[*rules, pb.RetryRule(error="ValueError")]),
+        check=pb.CheckOfHandler(when="always", is_fencing=True, settle_s=3.0, timeout_s=4.0),
+    )
+    hello = pb.WorkerHello(slots=1, handlers=[terms])
     assert read_handlers(hello) == (handler,)
 
 
@@ -97,7 +112,7 @@ def test_answers_become_what_a_runner_process_would_say() -> None:
     done, ended, recalled = map(parse_message, as_messages(read_task_ends(ends), {4}))
     assert isinstance(done, TasksDone)
     assert done.numbers == [1, 2]
-    assert [row[:2] for row in done.samples] == [[1, 0.5]]
+    assert [row[:2] for row in done.samples] == [(1, 0.5)]
     assert isinstance(ended, TasksEnded)
     assert [(row.number, row.status) for row in ended.rows] == [(3, "done"), (5, "returned"), (6, "died")]
     assert recalled == TasksRecalled(numbers=[4])
@@ -125,3 +140,13 @@ def test_whatever_a_worker_says_of_an_end_can_be_read() -> None:
 def test_an_oversized_result_does_not_hide_an_unknown_status() -> None:
     [row] = read_task_ends([pb.TaskEnd(number=1, status=99, result=bytes(PAYLOAD_BYTES_MAX + 1))])
     assert row.status == Status.FAILED.value
+
+
+def test_a_retry_may_have_new_arguments_unless_they_are_too_large() -> None:
+    ends = [
+        pb.TaskEnd(status=pb.TaskEnd.FAILED, retry_after_s=2.0, next_arguments=data, next_after=b"keys")
+        for data in (b"next", b"x" * (PAYLOAD_BYTES_MAX + 1))
+    ]
+    faults = [row.fault for row in read_task_ends(ends)]
+    found = [(each.next_arguments, each.next_after, each.is_final) for each in faults]
+    assert found == [(b"next", b"keys", False), (None, b"keys", True)]

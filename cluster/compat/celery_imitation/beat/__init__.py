@@ -1,1 +1,0 @@
-"""Translates Celery beat entries into cluster schedules."""

@@ -1,1 +1,0 @@
-"""Imports an application's modules and declares its tasks as handlers."""

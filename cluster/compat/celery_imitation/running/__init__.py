@@ -1,1 +1,0 @@
-"""Runs a Celery task in a worker, with its request, hooks and retries."""

@@ -1,1 +1,0 @@
-"""Defines Celery's signals and sends them."""

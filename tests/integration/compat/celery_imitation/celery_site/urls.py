@@ -1,6 +1,0 @@
-"""The site's URLs."""
-
-from django.contrib import admin
-from django.urls import path
-
-urlpatterns = [path("admin/", admin.site.urls)]

@@ -1,1 +1,0 @@
-raise SystemExit("the module of the user was imported by Quorate")

@@ -1,5 +1,0 @@
-from executor import handler
-
-@handler
-def add(a, b):
-    return a + b
