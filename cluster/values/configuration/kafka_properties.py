@@ -25,6 +25,7 @@ from quorate.executor.internal_api import UnreadableFile, read_text_file
 
 ENVIRONMENT = "QUORATE_KAFKA_"  # the prefix of environment variables that set properties
 SEE_DOCS = "see docs/operate/kafka.md"
+INVALID_ESCAPE = r"has an invalid \u escape or half of a surrogate pair: correct it, or double a literal backslash"
 NAME = re.compile(r"[a-z][a-z0-9_]*(\.[a-z0-9_]+)*")
 # Not properties: Kubernetes sets QUORATE_KAFKA_SERVICE_HOST and the like if there is a service named "quorate-kafka".
 KUBERNETES_VARIABLE = re.compile(
@@ -181,54 +182,33 @@ def properties_of_table(table: Mapping[str, Any], where: str, prefix: str = "") 
 
 def read_properties_file(path: Path) -> dict[str, str]:
     """Parse a Java properties file. Raises `SettingsError`, which names the line but never quotes its value."""
+    import javaproperties  # imported late, because it loads XML and HTTP modules that most commands do not need
+
     try:
-        text = read_text_file(path, or_latin_1=True)  # Java's own encoding for these files
+        text = read_text_file(path)
     except UnreadableFile as error:
         raise SettingsError(f"--kafka-config {path} {error}") from None
     found: dict[str, str] = {}
-    for number, line in _logical_lines(text):
-        # The name ends at the first unescaped "=", ":" or space, and the rest is the value.
-        parts = re.fullmatch(r"((?:[^\\=:\s]|\\.)+)(?:\s*[=:]\s*|\s+|$)(.*)", line, re.DOTALL)
-        if parts is None:
-            raise SettingsError(f"--kafka-config {path}, line {number} is not a property: expected name=value")
-        name, value = map(_unescaped, parts.groups())
-        found[_checked_name(name, f"--kafka-config {path}, line {number}")] = value.strip()
+    number = 1
+    try:
+        for element in javaproperties.parse(text):
+            if isinstance(element, javaproperties.KeyValue):
+                name = _checked_name(element.key, f"--kafka-config {path}, line {number}")
+                found[name] = element.value.strip().encode().decode()  # refuses half of a surrogate pair
+            number += len(element.source.encode().splitlines())
+    except (javaproperties.InvalidUEscapeError, UnicodeEncodeError):
+        raise SettingsError(f"--kafka-config {path}, line {number} {INVALID_ESCAPE}") from None
     return found
 
 
-def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield each line with its number, skipping comments and joining lines that end in a backslash."""
-    pending, first = "", 0
-    for number, raw in enumerate(re.split(r"\r\n|\n|\r", text), 1):
-        line = raw.lstrip(" \t\f")
-        if not pending and (not line or line[0] in "#!"):
-            continue
-        first = first if pending else number
-        if (len(line) - len(line.rstrip("\\"))) % 2:  # an odd number of backslashes continues the line
-            pending += line[:-1]
-            continue
-        yield first, pending + line
-        pending = ""
-    if pending:
-        yield first, pending
-
-
-def _unescaped(text: str) -> str:
-    """Resolve the backslash escapes of a Java properties file."""
-
-    def plain(found: re.Match[str]) -> str:
-        code, letter = found.groups()
-        return chr(int(code, 16)) if code else {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}.get(letter, letter)
-
-    units = re.sub(r"\\(?:u([0-9a-fA-F]{4})|(.))", plain, text, flags=re.DOTALL)
-    try:  # Java writes a character above U+FFFF as two escapes
-        return units.encode("utf-16", "surrogatepass").decode("utf-16")
-    except UnicodeDecodeError:
-        raise SettingsError("a Kafka property has half of a surrogate pair: check its \\u escapes") from None
-
-
 def _unquoted(value: str) -> str:
-    return _unescaped(value[1:-1]) if value[0] in "\"'" else value
+    """Return the value of an option in `sasl.jaas.config`."""
+    import javaproperties
+
+    try:
+        return javaproperties.unescape(value[1:-1]).encode().decode() if value[0] in "\"'" else value
+    except (javaproperties.InvalidUEscapeError, UnicodeEncodeError):
+        raise SettingsError(f"sasl.jaas.config {INVALID_ESCAPE}") from None
 
 
 def _checked_name(name: str, where: str) -> str:

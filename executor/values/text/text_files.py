@@ -1,12 +1,10 @@
-"""Reads the text files that users write (settings, tokens, tasks), whichever editor or shell saved them.
+"""Reads the text files that users write (settings, tokens, tasks).
 
-UTF-8 is assumed regardless of the locale. A byte order mark is dropped, and UTF-16 and UTF-32 are recognized with or
-without one.
+They must be UTF-8, regardless of the locale. A byte order mark is dropped.
 """
 
 from __future__ import annotations
 
-from json import detect_encoding
 from pathlib import Path
 
 
@@ -18,9 +16,9 @@ class UnreadableFile(Exception):
     """
 
 
-def read_text_file(path: Path, *, or_latin_1: bool = False) -> str:
+def read_text_file(path: Path) -> str:
     """Return the text of a file; see `decode_text`. Raises `UnreadableFile`."""
-    return decode_text(read_file(path), or_latin_1=or_latin_1)
+    return decode_text(read_file(path))
 
 
 def read_file(path: Path) -> bytes:
@@ -33,15 +31,12 @@ def read_file(path: Path) -> bytes:
         raise UnreadableFile("cannot be read: its name contains an invalid character") from None
 
 
-def decode_text(data: bytes, *, or_latin_1: bool = False) -> str:
-    """Decode Unicode text. Other bytes raise `UnreadableFile`, unless the file's format allows Latin-1."""
-    encoding = detect_encoding(data)
+def decode_text(data: bytes) -> str:
+    """Decode UTF-8 text. Raises `UnreadableFile`."""
+    if b"\0" in data:  # UTF-16 without a byte order mark would be valid UTF-8, with a NUL beside each character
+        raise UnreadableFile("is not UTF-8 text (it has NUL bytes, as UTF-16 does): save it as UTF-8")
     try:
-        return data.decode(encoding)
+        return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        if not encoding.startswith("utf-8"):
-            raise UnreadableFile(f"is not valid {encoding.upper()} text: save it as UTF-8") from None
-        if or_latin_1:
-            return error.object.decode("latin-1")
         line = error.object.count(b"\n", 0, error.start) + 1
         raise UnreadableFile(f"is not UTF-8 text (line {line}): save it as UTF-8") from None

@@ -16,7 +16,7 @@ from quorate.cluster.values.errors import Refused, SettingsError
 from quorate.executor.values.text.text_files import read_text_file
 from tests.property.parsers.damage import spliced, wrong_fields
 
-ENCODINGS = st.sampled_from(["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+ENCODINGS = st.sampled_from(["utf-8", "utf-8-sig"])
 RECORD = {"handler": "mail", "args": {"to": "é"}, "delay_s": "5m", "unique": "u"}
 LINES = f'{json.dumps(RECORD, ensure_ascii=False)}\r\n{{"args": [1]}}\n'
 

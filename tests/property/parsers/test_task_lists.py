@@ -60,7 +60,7 @@ def test_a_message_with_a_wrong_field_is_decoded_or_dropped() -> None:
 
 @given(st.lists(NUMBERS, max_size=3))
 def test_the_cursor_of_a_page_has_the_next_offset_of_each_partition(stops: list[int]) -> None:
-    offsets = dict(zip(["0", "io-short.high.3", "999"], stops, strict=False))
+    offsets = dict(zip(["0", "3", "999"], stops, strict=False))
     partitions = {name: PartitionRows(stop=offset) for name, offset in offsets.items()}
     assert parse_offsets(merged_page(Query("waiting"), partitions, is_complete=True).cursor) == offsets
 

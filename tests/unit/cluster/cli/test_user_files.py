@@ -20,7 +20,7 @@ from quorate.executor.rpc import read_token
 TOKEN = "0123456789abcdef"
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig"])
 def test_each_kind_of_file_is_read(tmp_path: Path, encoding: str) -> None:
     def saved(name: str, line: str) -> Path:
         (tmp_path / name).write_bytes(f"{line}\r\n".encode(encoding))
@@ -36,10 +36,21 @@ def test_each_kind_of_file_is_read(tmp_path: Path, encoding: str) -> None:
     assert dict(access.properties) == {"sasl.username": "zoë", "sasl.password": "sésame"}
 
 
+@pytest.mark.parametrize("encoding", ["utf-16", "utf-16-le", "utf-16-be", "utf-32", "latin-1"])
+def test_a_file_in_another_encoding_is_refused_with_the_remedy(tmp_path: Path, encoding: str) -> None:
+    (file := tmp_path / "file").write_bytes('name = "Zürich"\r\n'.encode(encoding))
+    remedy = r"file is not UTF-8 text \(.*\): save it as UTF-8"
+    with pytest.raises(SettingsError, match=remedy):
+        read_settings(file, {"name"})
+    with pytest.raises(SettingsError, match=remedy):
+        kafka_access("127.0.0.1:2", file, {})
+
+
 @pytest.mark.parametrize(
     ("content", "error"),
     [
         (f"read Łukasz {TOKEN}".encode("cp1250"), r"is not UTF-8 text \(line 1\)"),
+        (f"read ann {TOKEN}".encode("utf-16-le"), "as UTF-16 does"),
         (f"read ann {TOKEN}\n\noperate bob {TOKEN}".encode(), "line 3: bob has the token of line 1"),
     ],
 )

@@ -36,7 +36,6 @@ def given(folder: Path, text: str | bytes) -> Path:
     [
         FILE.encode(),
         b"\xef\xbb\xbf" + FILE.replace("\n", "\r\n").encode(),
-        FILE.encode("utf-16"),
         b"# ours\n! also\n\n  security.protocol : SASL_SSL  \n\tsasl.username   alice",
         b"security.protocol=\\\n   SASL_SSL\nsasl.user\\\n  name=alice\n",
     ],
@@ -54,6 +53,8 @@ def test_a_value_may_hold_what_separates_names_from_values(tmp_path: Path) -> No
     ("line", "said"),
     [
         ("Security.Protocol=SSL", "line 2: 'Security.Protocol' must be in lower case, as in 'security.protocol'"),
+        (f"sasl.password=\\u{SECRET}", r"line 2 has an invalid \\u escape"),
+        ("sasl.username=a\\\r\n b\r=c", "line 4 is not a property"),
         (f"={SECRET}", "line 2 is not a property"),
         (f"{SECRET} {SECRET}", "line 2 is not a property"),
     ],
