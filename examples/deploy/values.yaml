@@ -7,6 +7,5 @@ workers:
     image: registry.example/shop:1
     handlers: [shop]
     replicas: 3
-    connect: api
     resources: {limits: {cpu: 1, memory: 2Gi}}
     args: [--worker-memory-mb=400] # at most a fifth of the memory limit

@@ -35,8 +35,8 @@ workers: {}
 #    handlers: [shop]                     # or celeryApp: shop, with celeryQueues: [celery, gpu]
 #    # celeryWorker: shop                 # instead runs `celery --app=shop worker`, with celeryQueues and args
 #    replicas: 3
-#    # api: the API's addresses and a token file with the role `worker`; the group and the voters need 0.7 or later.
-#    # workers-listen, the default: the workers' port and its token, which images before 0.7 can use too.
+#    # api, the default: the API's addresses and a token file with the role `worker`.
+#    # workers-listen: the workers' port and its token, which gives no access to the API.
 #    connect: api
 #    resources: {limits: {cpu: 2, memory: 2Gi}}
 #    args: [--slots=8, --worker-memory-mb=400]
@@ -55,7 +55,7 @@ tls:
   secret: "" # with ca.crt, tls.crt and tls.key
   issuerRef: {} # of cert-manager, such as {name: shop-ca, kind: Issuer}
 tokens:
-  secret: "" # with operate, submit, read, workers and tokens, and with worker if a group has `connect: api` or celeryWorker
+  secret: "" # with operate, submit, read, workers and tokens, and with worker if a group connects to the API
 
 backup:
   claim: "" # an existing PersistentVolumeClaim; enables backups

@@ -58,7 +58,8 @@ def install_everything(kube, definitions):
         "networkpolicy",
         "cronjob",
     }
-    release += " --set workers.celery=null"  # that group needs the worker's token, which a later upgrade is to add
+    # No group gets the worker's token, which a later upgrade is to add.
+    release += " --set workers.celery=null,workers.shop.connect=workers-listen,workers.gpu.connect=workers-listen"
     kube.run(f"helm install {release}")
     assert "could cost the quorum" in kube.run(f"helm upgrade {release} --set voters.count=3", is_refused=True)
     kube.run(f"helm upgrade {release} --set voters.count=3,voters.shrink=true")

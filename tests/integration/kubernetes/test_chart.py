@@ -74,7 +74,7 @@ def tokens_of(resources):
 
 
 def test_workers_get_the_api_addresses_and_one_token_file_with_the_worker_role():
-    resources = render(EXAMPLE, "--set", "workers.mail.image=mail,workers.mail.celeryApp=mail,workers.mail.connect=api")
+    resources = render(EXAMPLE, "--set", "workers.mail.image=mail,workers.mail.celeryApp=mail")
     workers = resources["Deployment", "quorate-workers-shop"]
     pod, options = pod_of(workers), options_of(workers)
     assert secrets_of(pod) == ({"ca.crt", "worker"}, set())
@@ -113,9 +113,8 @@ def test_the_probes_of_celery_worker_ping_only_their_own_pod(tmp_path):
     assert words[:4] == ["--app=shop.celery:app", "inspect", "ping", "--destination=celery@pod-1"]
 
 
-def test_values_without_connect_need_nothing_that_images_and_secrets_before_0_7_lack(tmp_path):
-    (tmp_path / "values.yaml").write_text(EXAMPLE.read_text().replace("    connect: api\n", ""))
-    resources = render(tmp_path / "values.yaml")
+def test_a_group_can_use_the_workers_port_instead_of_the_api():
+    resources = render(EXAMPLE, "--set", "workers.shop.connect=workers-listen")
     workers = resources["Deployment", "quorate-workers-shop"]
     assert secrets_of(pod_of(workers)) == ({"ca.crt"}, {"submit", "workers"})
     assert options_of(workers)["--node"].endswith(":7003")
@@ -129,8 +128,8 @@ def test_values_without_connect_need_nothing_that_images_and_secrets_before_0_7_
 def test_a_group_extends_the_lists_of_its_own_pod_only():
     resources = render(EVERYTHING)
     gpu, shop = (resources["Deployment", f"quorate-workers-{name}"] for name in ("gpu", "shop"))
-    assert [volume["name"] for volume in pod_of(gpu)["volumes"]] == ["tmp", "tls", "models"]
-    assert [volume["name"] for volume in pod_of(shop)["volumes"]] == ["tmp", "tls"]
+    assert [volume["name"] for volume in pod_of(gpu)["volumes"]] == ["tmp", "tls", "worker-token", "models"]
+    assert [volume["name"] for volume in pod_of(shop)["volumes"]] == ["tmp", "tls", "worker-token"]
     assert (
         options_of(gpu).items() >= {"--celery-app": "models", "--celery-queues": "gpu,celery", "--slots": "1"}.items()
     )

@@ -38,7 +38,7 @@
 
 {{/* Not empty if a group of workers connects to the API. Takes the group's values, which may be null. */}}
 {{- define "quorate.usesApi" -}}
-{{ with . }}{{ if or .celeryWorker (eq (.connect | default "") "api") }}true{{ end }}{{ end }}
+{{ with . }}{{ if eq (.connect | default "api") "api" }}true{{ end }}{{ end }}
 {{- end }}
 
 {{/* Prometheus' job label. The alerts need it to start with "quorate". */}}

@@ -49,7 +49,7 @@ data:
   {{- $roles = list "operate" "submit" "read" }}
   {{- $_ := set $data "workers" (randAlphaNum 43 | b64enc) }}
   {{- end }}
-  {{- /* A voter before 0.7 does not start with the role `worker` in its file, so add it only when a group needs it. */}}
+  {{- /* The role `worker` gets a token only when a group needs one. */}}
   {{- range .Values.workers }}
   {{- if and (include "quorate.usesApi" .) (not (hasKey $data "worker")) }}
   {{- $roles = append $roles "worker" | uniq }}

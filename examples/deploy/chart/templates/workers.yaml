@@ -25,7 +25,6 @@ container:
     - --api={{ include "quorate.addresses" (list .root 7001) }}
     {{- else }}
     - --node={{ include "quorate.addresses" (list .root 7003) }}
-    - --spread
     {{- end }}
     - --ca=/etc/quorate/tls/ca.crt
     - "--probes=[::]:7010"
