@@ -10,8 +10,7 @@ from typing import NamedTuple
 
 from quorate.cluster.chaos.checking import checkers, fan_outs
 from quorate.cluster.chaos.checking.availability import find_unserved_calls
-from quorate.cluster.chaos.checking.checkers import Violation
-from quorate.cluster.chaos.checking.debouncing import find_wrong_debouncing
+from quorate.cluster.chaos.checking.checkers import Violation, find_wrong_debouncing
 from quorate.cluster.chaos.checking.history import History
 from quorate.cluster.chaos.checking.quotas import find_over_quota
 

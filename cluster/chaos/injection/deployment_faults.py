@@ -4,21 +4,25 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from pathlib import Path
 
 import psutil
 
 from quorate.cluster.chaos.injection.faults import CUT, INSTANT, Fault, TargetUnavailable
 from quorate.cluster.chaos.injection.network import Direction
 from quorate.cluster.chaos.injection.plan import Maintenance, Target
-from quorate.cluster.chaos.injection.stray_node import StrayNode
 from quorate.cluster.chaos.sandbox import LEDGER_TIMEOUT_S, POLL_S, Sandbox
 from quorate.cluster.client.client import Client
 from quorate.cluster.clocks import polling
 from quorate.cluster.kafka.queries.record_keys import read_record_keys
+from quorate.cluster.local.cluster_file import last_log_line, read_state
+from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.local.node_command import node_command
 from quorate.cluster.local.processes import await_exits, children_of, send_signal
 from quorate.cluster.values.errors import Exhausted, QuorateError, Unavailable
 from quorate.cluster.values.log.topics import tasks_topic
@@ -28,6 +32,32 @@ READY_S = 30.0
 QUOTA_BYTES_S, BATCH_TASKS, TASK_BYTES = 400_000, 100, 100_000
 BATCH_TIMEOUT_S = 90.0
 RECORDS_PER_TASK_MAX = 1.2  # Kafka's own client may repeat a write
+
+
+class StrayNode:
+    """A new node beside the local cluster in `directory`. `peer` and `api` are its addresses.
+
+    It has the arguments of a voter, but is not one: what `kubectl scale` or a forgotten `--join` starts.
+    """
+
+    def __init__(self, directory: Path, environment: Mapping[str, str]) -> None:
+        state = read_state(directory)
+        self.peer, self.api = free_addresses(2)
+        name = f"stray{len(list(directory.glob('stray*'))) + 1}"
+        (folder := directory / name).mkdir()
+        self._node = {"name": name, "peer": self.peer, "api": self.api, "web": None, "data_dir": str(folder)}
+        command = [word for word in node_command(state, self._node) if word != "--join"]
+        with (folder / "node.log").open("ab") as log:
+            self._process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env={**os.environ, **environment}
+            )
+
+    def last_log_line(self) -> str:
+        return last_log_line(self._node)
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.wait()
 
 
 def _require_ready(sandbox: Sandbox) -> None:

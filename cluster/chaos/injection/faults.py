@@ -9,6 +9,7 @@ can keep state between `begin` and `end`, such as the processes that it stopped.
 from __future__ import annotations
 
 import signal
+import subprocess
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -20,6 +21,7 @@ from quorate.cluster.chaos.injection.plan import Kind, Maintenance, Target
 from quorate.cluster.chaos.injection.proxy import Rule
 from quorate.cluster.chaos.sandbox import Sandbox
 from quorate.cluster.local.processes import send_signal
+from quorate.cluster.values.errors import Unavailable
 
 # Ranges from which the planner draws a fault's duration, in seconds.
 DOWN_S = (0.2, 6.0)  # for a process that is killed or exits
@@ -31,6 +33,7 @@ CUT = Rule(cut=True)
 DELAYED = Rule(delay_s=0.1, jitter_s=0.1)  # a round trip of 0.2 to 0.4 s; the election timeout is at least 0.4 s
 LOSSY = Rule(loss=0.1)
 THROTTLED = Rule(bandwidth_bytes_s=30_000)  # per connection and direction
+EXIT_S = 40.0  # time for a worker to finish its tasks and close its session
 
 
 class TargetUnavailable(Exception):
@@ -90,6 +93,28 @@ class SignalWorker(Fault):
     def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
         while self._signaled:
             send_signal(self._signaled.pop(), signal.SIGCONT)
+
+
+@dataclass(frozen=True, kw_only=True)
+class SignalRemoteWorker(Fault):
+    """Sends a signal to the main process of the busiest remote worker, which afterward continues or starts again."""
+
+    signum: signal.Signals
+    target: Target = Target.REMOTE_WORKER
+
+    def begin(self, sandbox: Sandbox, names: Sequence[str]) -> None:
+        sandbox.remote_workers.processes[names[0]].send_signal(self.signum)
+
+    def end(self, sandbox: Sandbox, names: Sequence[str]) -> None:
+        process = sandbox.remote_workers.processes[names[0]]
+        if self.signum is signal.SIGSTOP:
+            process.send_signal(signal.SIGCONT)
+            return
+        try:
+            process.wait(EXIT_S)
+        except subprocess.TimeoutExpired:
+            raise Unavailable(f"{names[0]} did not exit within {EXIT_S:g} s of {self.signum.name}") from None
+        sandbox.remote_workers.start()
 
 
 @dataclass(frozen=True, kw_only=True)

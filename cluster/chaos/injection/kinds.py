@@ -31,12 +31,12 @@ from quorate.cluster.chaos.injection.faults import (
     ResetConnections,
     Restart,
     SetClock,
+    SignalRemoteWorker,
     SignalWorker,
 )
 from quorate.cluster.chaos.injection.network import Direction
 from quorate.cluster.chaos.injection.plan import Target
 from quorate.cluster.chaos.injection.silent_peers import SilenceBroker, SuspendClient
-from quorate.cluster.chaos.injection.worker_faults import SignalRemoteWorker
 
 SLOW_FLUSH_S = 0.3  # just below the shortest election timeout, which is 0.4 s
 

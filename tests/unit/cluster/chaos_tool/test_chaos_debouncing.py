@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.chaos.checking.debouncing import find_wrong_debouncing
+from quorate.cluster.chaos.checking.checkers import find_wrong_debouncing
 from quorate.cluster.chaos.checking.history import AcceptedSubmit, Effect, History, TaskType
 
 SUBMITS = [
