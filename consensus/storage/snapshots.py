@@ -28,10 +28,9 @@ import msgpack
 from crc32c import crc32c
 
 from quorate.consensus.errors import DataDirectoryError
-from quorate.consensus.storage.disk import Disk, is_full
+from quorate.consensus.storage.disk import Disk, DiskFull, is_full
 from quorate.consensus.storage.founding import Founding, founding_from
 from quorate.consensus.storage.records import REJOIN_ADVICE, Damaged, FileKind, LogEntry, encode_header, read_header
-from quorate.consensus.storage.temporary_file import TemporaryFile
 
 KEPT = 2  # the older snapshot is the fallback if the newest is corrupt
 WRITE_BYTES = 1 << 20  # per write; `TemporaryFile` flushes between writes
@@ -46,6 +45,7 @@ _TEMPORARY = re.compile(r"snapshot-(writing|receiving)-\d+\.tmp")
 
 Read = Callable[[int, int], bytes]  # returns a part of a file, given its offset and its size
 Install = Callable[[str, LogEntry], None]  # renames a temporary file, given its name and the snapshot's last entry
+SYNC_EVERY_BYTES = 1 << 20  # one large flush at the end would delay the flushes of the Raft log
 
 
 def is_snapshot(name: str) -> bool:
@@ -160,8 +160,7 @@ class SnapshotStore:
                     raise
                 return None
             self._pins[name] += 1
-        index, term = _index_and_term(name)
-        return SnapshotFile(self._disk, name, index, term, size, digest, self._unpin)
+        return SnapshotFile(self._disk, name, size, digest, self._unpin)
 
     def receiver(self, index: int, term: int, size_bytes: int, sha256: bytes) -> SnapshotReceiver:
         """Return the receiver in progress for this snapshot, or start a new one and abort any other."""
@@ -257,12 +256,9 @@ class SnapshotFile:
     `sha256` is the digest in the file's last 32 bytes, which covers all bytes before them.
     """
 
-    def __init__(
-        self, disk: Disk, name: str, index: int, term: int, size_bytes: int, sha256: bytes, unpin: Callable[[str], None]
-    ) -> None:
+    def __init__(self, disk: Disk, name: str, size_bytes: int, sha256: bytes, unpin: Callable[[str], None]) -> None:
         self.name = name
-        self.index = index
-        self.term = term
+        self.index, self.term = _index_and_term(name)
         self.size_bytes = size_bytes
         self.sha256 = sha256
         self._disk = disk
@@ -404,3 +400,60 @@ def _index_and_term(name: str) -> tuple[int, int]:
     if match is None:
         raise ValueError(f"{name} is not a snapshot")
     return int(match[1]), int(match[2])
+
+
+class TemporaryFile:
+    """A snapshot file that is written under a temporary name, and then either renamed or removed.
+
+    If the disk is full, `append` leaves the file as it was before the call.
+    """
+
+    def __init__(self, disk: Disk, name: str) -> None:
+        self.name = name
+        self.size_bytes = 0
+        self.ended = False  # whether the file has been renamed or removed
+        self._disk = disk
+        self._unsynced_bytes = 0
+        try:
+            self._file = disk.create(name)
+        except OSError as error:
+            _raise_if_full(error)
+            raise
+
+    def append(self, data: bytes) -> None:
+        try:
+            self._file.write(data)
+            self._unsynced_bytes += len(data)
+            if self._unsynced_bytes >= SYNC_EVERY_BYTES:
+                self._file.sync()
+                self._unsynced_bytes = 0
+        except OSError as error:
+            if is_full(error):
+                self._file.truncate(self.size_bytes)
+            _raise_if_full(error)
+            raise
+        self.size_bytes += len(data)
+
+    def install(self, rename: Callable[[str], None]) -> None:
+        """Flush the file and pass its name to `rename`. On an error, the file is removed."""
+        try:
+            self._file.sync()
+            self._file.close()
+            rename(self.name)
+        except OSError as error:
+            self.remove()
+            _raise_if_full(error)
+            raise
+        self.ended = True
+
+    def remove(self) -> None:
+        if not self.ended:
+            self.ended = True
+            self._file.close()
+            if self.name in self._disk.names():
+                self._disk.remove(self.name)
+
+
+def _raise_if_full(error: OSError) -> None:
+    if is_full(error):
+        raise DiskFull("a snapshot cannot be written", error) from error

@@ -8,17 +8,19 @@ Quorate nodes.
 from __future__ import annotations
 
 import ssl
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import NamedTuple
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from quorate.consensus.errors import CertificateError
 from quorate.consensus.transport.certified_names import certified_names, identifies, remedy
-from quorate.consensus.transport.chain_expiry import Expiry, chain_expiry
 from quorate.consensus.transport.stream import Cipher
 from quorate.consensus.transport.tls_files import TlsFiles
 
@@ -153,3 +155,35 @@ def _test_handshake(contexts: TlsContexts, files: TlsFiles) -> None:
 
 def _first_line(error: Exception) -> str:
     return (str(error).splitlines() or [type(error).__name__])[0]
+
+
+class Expiry(NamedTuple):
+    """The end of a chain's validity, whether a CA's certificate causes it, and the file that has the certificate."""
+
+    at: datetime
+    is_ca: bool
+    file: Path
+
+
+def chain_expiry(
+    certificate: x509.Certificate, file: Path, others: Mapping[x509.Certificate, Path], *, is_ca: bool = False
+) -> Expiry:
+    """Return the expiry of the longest-lived chain from `certificate` through `others`.
+
+    Some issuers let a certificate outlive its CA. While a CA is replaced, `others` has both its old and its new
+    certificate. Those outside the chain do not count.
+    """
+    own = Expiry(certificate.not_valid_after_utc, is_ca, file)
+    if _has_issued(certificate, certificate):
+        return own
+    rest = {other: path for other, path in others.items() if other != certificate}
+    above = (chain_expiry(one, path, rest, is_ca=True) for one, path in rest.items() if _has_issued(one, certificate))
+    return min(max(above, default=own), own, key=lambda expiry: expiry.at)  # if both end together, renew the CA first
+
+
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
+        return False
+    return True

@@ -11,8 +11,7 @@ from quorate.consensus.raft.message_handlers import MessageHandlers
 from quorate.consensus.storage import records, snapshots
 from quorate.consensus.storage.directory import Storage
 from quorate.consensus.storage.journal import Journal
-from quorate.consensus.storage.snapshots import SnapshotReceiver, SnapshotStore
-from quorate.consensus.storage.temporary_file import TemporaryFile
+from quorate.consensus.storage.snapshots import SnapshotReceiver, SnapshotStore, TemporaryFile
 from quorate.consensus.storage.votes import VoteSlots
 
 
