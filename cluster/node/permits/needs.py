@@ -4,34 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from functools import lru_cache
+from operator import attrgetter
 from typing import NamedTuple
 
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.values.refusals import tenant_digest
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.executor import Limit
-from quorate.executor.internal_api import CLUSTER, NODE, TENANT
+from quorate.executor.internal_api import NODE, TENANT
+
+TENANT_CHARS_MAX = 64  # a real digest is shorter; this bounds the subject of a record that another program wrote
 
 
 class Need(NamedTuple):
     """A limit as it applies to one task.
 
     Attributes:
-        subject: The name under which the ledger counts it. It starts with the period in seconds, or 0, and a colon.
-        size: The value in force.
         limit: The declaration.
         name: The name with which an operator changes it, such as `limit:llm-tokens` or `tenant:charge`.
+        size: The value in force.
+        tenant: The digest of the tenant that it counts for, or "" if the limit has another scope.
+        subject: The key under which the ledger counts it (`_subject`).
     """
 
-    subject: str
-    size: int
     limit: Limit
     name: str
-
-    @property
-    def tenant(self) -> str:
-        """The digest of the tenant that it counts for, or "" if the limit has another scope."""
-        return self.subject.rpartition("/")[2] if self.limit.scope == TENANT else ""
+    size: int
+    tenant: str
+    subject: str
 
     def units(self, cost: int) -> int:
         return units_of(cost, self.size, is_weighted=self.limit.weighted)
@@ -42,51 +42,69 @@ def units_of(cost: int, size: int, *, is_weighted: bool) -> int:
     return min(cost, size) if is_weighted else 1
 
 
-def period_ms_of(subject: str) -> int:
-    return 1000 * int(subject.partition(":")[0])
-
-
 def needs_of(handler: str, tenant: str, declared: Sequence[Limit], rules: OperatorRules, node: str) -> list[Need]:
     """Return the needs of a task that runs on `node`. `tenant` is a digest, or "".
 
-    Those of its tenant come first, so that a task which exceeds them never takes a place in a shared line.
+    Those of its tenant come first, so that a task over its tenant's limit does not queue for a shared limit.
     """
-    named = [(f"limit:{limit.name}", limit) for limit in declared]
-    if per_tenant := rules.tenants.get(handler):
-        named.append((f"tenant:{handler}", _per_tenant(per_tenant)))
-    parts = {CLUSTER: "", NODE: f"@{node}", TENANT: f"/{tenant[:64]}"}
-    needs = [
-        Need(f"{limit.period_s}:{name}{parts[limit.scope]}", _size(name, limit, tenant, rules), limit, name)
-        for name, limit in named
-        if tenant or limit.scope != TENANT
-    ]
-    return sorted(needs, key=lambda need: need.limit.scope != TENANT)
+    limits = [(f"limit:{limit.name}", limit) for limit in declared]
+    if concurrency := rules.tenants.get(handler):
+        limits.append((f"tenant:{handler}", _per_tenant(concurrency)))
+    of_tenant, shared = [], []
+    for name, limit in limits:
+        size = rules.limit_sizes.get((name, "")) or limit.size
+        if limit.scope != TENANT:
+            shared.append(Need(limit, name, size, "", _subject(limit, name, node=node)))
+        elif tenant:
+            size = rules.limit_sizes.get((name, tenant)) or size
+            digest = tenant[:TENANT_CHARS_MAX]
+            of_tenant.append(Need(limit, name, size, digest, _subject(limit, name, tenant=digest)))
+    return of_tenant + shared
+
+
+def _subject(limit: Limit, name: str, *, node: str = "", tenant: str = "") -> str:
+    """Return a key such as `60:limit:llm-tokens`, `0:limit:gpu@NODE` or `0:tenant:charge/TENANT`.
+
+    It starts with the period in seconds, or 0. The ledger stores and hashes these keys, so their form cannot change.
+    """
+    if limit.scope == NODE:
+        return f"{limit.period_s}:{name}@{node}"
+    if limit.scope == TENANT:
+        return f"{limit.period_s}:{name}/{tenant}"
+    return f"{limit.period_s}:{name}"
+
+
+def period_ms_of(subject: str) -> int:
+    """Return the period of a subject in the ledger, whose commands do not include the limit's declaration."""
+    return 1000 * int(subject.partition(":")[0])
 
 
 def refuse_cost(task: NewTask, versions: Collection[Sequence[Limit] | None], rules: OperatorRules) -> Submitted | None:
-    """Return a refusal if no version of the handler could run a task with this cost.
+    """Return a refusal unless some version of the handler might run a task with this cost.
 
     `versions` has the limits of each version, or None where they are unknown.
     """
-    reason = min(("" if limits is None else _cost_problem(task, limits, rules) for limits in versions), default="")
-    return Submitted(key=task.key, error=reason, code="invalid") if reason else None
-
-
-def _cost_problem(task: NewTask, declared: Sequence[Limit], rules: OperatorRules) -> str:
-    if not any(limit.weighted for limit in declared):
-        return f"cost={task.cost} has no effect: handler {task.handler!r} has no limit with weighted=True"
-    for need in needs_of(task.handler, tenant_digest(task.tenant), declared, rules, ""):
-        if need.limit.weighted and task.cost > need.size:
-            return (
-                f"a task with cost={task.cost} could never start: {need.name} allows {need.limit.describe(need.size)}. "
-                "Split the task or raise the limit"
-            )
-    return ""
-
-
-def _size(name: str, limit: Limit, tenant: str, rules: OperatorRules) -> int:
-    own = rules.limit_sizes.get((name, tenant)) if limit.scope == TENANT else None
-    return own or rules.limit_sizes.get((name, "")) or limit.size
+    if not versions:
+        return None
+    exceeded: list[Need] = []  # one for each version that has a weighted limit
+    for limits in versions:
+        if limits is None:
+            return None
+        if any(limit.weighted for limit in limits):
+            needs = needs_of(task.handler, tenant_digest(task.tenant), limits, rules, "")
+            too_small = [need for need in needs if need.limit.weighted and task.cost > need.size]
+            if not too_small:
+                return None
+            exceeded.append(too_small[0])
+    if exceeded:
+        need = min(exceeded, key=attrgetter("name", "size"))  # so that all nodes name the same limit
+        reason = (
+            f"a task with cost={task.cost} could never start: {need.name} allows {need.limit.describe(need.size)}. "
+            "Split the task or raise the limit"
+        )
+    else:
+        reason = f"cost={task.cost} has no effect: handler {task.handler!r} has no limit with weighted=True"
+    return Submitted(key=task.key, error=reason, code="invalid")
 
 
 @lru_cache(100)
