@@ -76,6 +76,9 @@ class Mixed:
             nodes.append((node.pid, node.stdout))
         for pid, said in nodes:
             assert json.loads(said.readline())["pid"] == pid
+        # Until both are ready, a partition can still move, which releases claims and so uses up attempt numbers.
+        with Client(",".join(self.apis)) as client:
+            until(lambda: sum(node.ready for node in client.nodes()) == NODES, "the nodes are ready", WITHIN_S)
 
     def told(self) -> Counter[str]:
         return Counter(self.effects.read_text().splitlines())
