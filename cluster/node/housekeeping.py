@@ -68,7 +68,7 @@ class Housekeeping(WatchedThread):
                 raise ExecutorError(f"the executor has stopped: {self._local.executor.failure}")
             self._local.limits.apply(self._local.executor)
             self._api.absent.update()
-            status = with_workers(self._status(), self._local.workers.agents)
+            status = with_workers(self._status(), self._local.workers.connected)
             self._local.ledger.broadcast_status(encode_news(status), immediately=status.has_resumed != had_resumed)
             had_resumed = status.has_resumed
             self._api.components.backlog.count([status, *self._local.others.refresh(status)])
@@ -88,7 +88,7 @@ class Housekeeping(WatchedThread):
             name=self._local.settings.name,
             api=self._local.settings.api,
             lanes={} if is_drained else lanes,
-            in_flight=self._flow.keys_in_flight(KEYS_MAX),
+            in_flight=self._flow.own.tasks.keys(KEYS_MAX),
             handlers=tuple(sorted(handlers)),
             absent=tuple(self._api.absent.day_by_handler),
             parameters={name: one.parameters for name, one in handlers.items() if one.parameters is not None},

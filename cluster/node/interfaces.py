@@ -51,7 +51,7 @@ class AnyExecutor(Protocol):
 
 
 class Links(Protocol):
-    """Carries the messages about loans. A node reaches its own workers, and they reach it, at its own address."""
+    """Carries the messages about loans."""
 
     def send(self, peer: str, data: bytes) -> None: ...
 

@@ -173,7 +173,7 @@ class Changes:
         return self._world.chance.choice(self._world.scenario.absences_s)
 
     def _exit_when_idle(self, node: Node) -> None:
-        if len(node.flow._tasks) or node.hosting.sites or node.keys.session in self._world.ledger.table.state.sessions:
+        if len(node.flow.tasks) or node.hosting.sites or node.keys.session in self._world.ledger.table.state.sessions:
             self._world.after(0.02, partial(self._exit_when_idle, node), node)
         else:
             self._end(node)
@@ -186,7 +186,7 @@ class Changes:
         world, node.is_alive = self._world, False
         node.workers.close()
         node.hosting.close()
-        world.invariants.checks.update(node.flow.counters)
+        world.invariants.checks.update(node.thread.counters)
         for offset in sorted(node.delayer.offered):
             world.kafka.offer_later(offset)
         start = partial(self.start, node.name, is_voter=node.is_voter, is_special=node.is_special)

@@ -19,9 +19,9 @@ from tests.dispatch.link import Link
 from tests.dispatch.workers import Workers
 
 if TYPE_CHECKING:
-    from quorate.cluster.node.flow.flow_thread import FlowThread
+    from quorate.cluster.node.flow.executor_flow import ExecutorFlow
     from quorate.cluster.node.lifecycle.task_life import TaskLife
-    from tests.dispatch.hosting import AgentSite
+    from tests.dispatch.hosting import GuestSite
     from tests.dispatch.node import Node
     from tests.dispatch.world import World
 
@@ -60,7 +60,7 @@ class Guest:
     """It has the attributes of a `Node` that the checkers read.
 
     Attributes:
-        site: Its latest agent.
+        site: Its latest flow on a host.
         records: The record of each task that it was given.
         cut_until_s: It reaches no node until then.
         answer_delay_s: How much longer than usual the messages of its hosts take.
@@ -68,7 +68,7 @@ class Guest:
     """
 
     is_guest, is_voter, is_drained, has_handlers = True, False, False, True
-    site: AgentSite
+    site: GuestSite
 
     def __init__(self, world: World, name: str, *, is_special: bool) -> None:
         self._world, self.name, self.is_special = world, name, is_special
@@ -100,8 +100,12 @@ class Guest:
         return self
 
     @property
-    def flow(self) -> FlowThread:
+    def flow(self) -> ExecutorFlow:
         return self.site.flow
+
+    @property
+    def reasons(self):
+        return self.site.reasons
 
     @property
     def life(self) -> TaskLife:

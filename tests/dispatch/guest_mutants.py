@@ -5,15 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.dispatch.feed import WorkerFeed
+from quorate.cluster.node.flow.adoption import plan_adoption
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.lifecycle.steps import Steps
 from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
-from quorate.cluster.node.workers import agent, hosted_workers
-from quorate.cluster.node.workers.adoption import plan_adoption
-from quorate.cluster.node.workers.loan_router import LoanRouter
-from quorate.cluster.node.workers.worker_flow import WorkerFlow
+from quorate.cluster.node.workers import connected_worker, hosted_workers
 from quorate.cluster.worker import session, worker
 from quorate.cluster.worker.held_runs import HeldRuns
 from quorate.cluster.worker.session import WorkerSession
@@ -124,12 +122,12 @@ GUEST_MUTANTS = {
         _reading_its_lease_late,
     ),
     "a-guest-stays-with-a-silent-host": Mutant((worker, "PATIENCE", 1.0), RESTARTED, _losing_the_host),
-    "a-silent-guest-gets-tasks": Mutant((agent, "SILENT_BEATS", 99), "started late", _dying),
-    "a-dead-guest-keeps-its-loans": Mutant((WorkerFlow, "_carry_out", FlowThread._carry_out), "idle wait", _dying),
+    "a-silent-guest-gets-tasks": Mutant((connected_worker, "SILENT_BEATS", 99), "started late", _dying),
+    "a-dead-guest-keeps-its-records": Mutant((WorkerFeed, "close", lambda *_: None), "idle wait", _dying),
     "a-host-clears-the-task-that-killed-its-guest": Mutant(
         (TasksInFlight, "worker_heard", lambda *_: None), "deaths not counted", _poisoned
     ),
-    "an-offer-is-not-passed-on": Mutant((LoanRouter, "pass_on", lambda *_: None), "started late", _one_task_each),
+    "only-one-guest-is-tried": Mutant((WorkerFeed, "left_for_others", lambda *_: []), "started late", _one_task_each),
     "the-ledger-ignores-acknowledgments": Mutant(
         (Claims, "_acknowledge", lambda *_: None), REPEATED, _acknowledged(Change(3.0, "crash_guest"))
     ),

@@ -1,4 +1,4 @@
-"""A node as the host of guests: the real `HostedWorkers` and `Agent`, without their threads and without gRPC."""
+"""A node as the host of guests: the real `HostedWorkers` and `ConnectedWorker`, without their threads and without gRPC."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
-from quorate.cluster.node.flow import flow_thread
+from quorate.cluster.node.flow import flow_thread, worker_flow
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.members.worker_catalog import WorkerCatalog
-from quorate.cluster.node.workers import agent, executor_proxy, hosted_workers, worker_flow
-from quorate.cluster.node.workers.agent import Agent, Attachment, Host
+from quorate.cluster.node.workers import connected_worker, executor_proxy, hosted_workers
+from quorate.cluster.node.workers.connected_worker import Attachment, ConnectedWorker, Host
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
 from quorate.cluster.values.errors import Unavailable
@@ -21,7 +21,7 @@ from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.manifest import decode_manifest
 from quorate.cluster.worker import session
 from quorate.executor import Task
-from tests.dispatch.flow_site import FlowSite, Inbox
+from tests.dispatch.flow_site import FlowSite
 from tests.dispatch.kafka import Producer
 from tests.dispatch.ledger import GuestReplica
 from tests.dispatch.link import Link
@@ -34,14 +34,16 @@ if TYPE_CHECKING:
 def replace_the_threads(stack: ExitStack, world: World, clock: Any) -> None:
     """Give hosts and guests the virtual clock and the simulated ledger."""
     for owner, name, value in (
-        *((module, "time", clock) for module in (agent, executor_proxy, flow_thread, hosted_workers, session)),
-        *((module, "wall_clock_ms", lambda: world.wall_ms) for module in (agent, executor_proxy, session)),
+        *(
+            (module, "time", clock)
+            for module in (connected_worker, executor_proxy, flow_thread, hosted_workers, session)
+        ),
+        *((module, "wall_clock_ms", lambda: world.wall_ms) for module in (connected_worker, executor_proxy, session)),
         (worker_flow, "polling", world.blocking.polling),
         (flow_thread, "WatchedThread", _NoThread),
         (hosted_workers, "OnDemandThread", _NoThread),
         (hosted_workers, "GuestLedger", GuestReplica),
-        (hosted_workers, "Agent", partial(_new_agent, world)),
-        (agent, "FlowInbox", Inbox),
+        (hosted_workers, "ConnectedWorker", partial(_new_worker, world)),
     ):
         stack.enter_context(patch.object(owner, name, value))
 
@@ -60,21 +62,23 @@ class _NoThread:
 
 
 class Hosting:
-    """`sites` has the agents that have not been stopped."""
+    """`sites` has the guests that have not been stopped."""
 
     def __init__(self, world: World, node: Node, context: Any) -> None:
         self._world, self._node = world, node
         self._catalog = WorkerCatalog(node.keys.workers)
         self.workers = workers = HostedWorkers(context, self._catalog)
         self._calls: list[_Call] = []
-        self._sites: list[AgentSite] = []
+        self._sites: list[GuestSite] = []
         self._turn_s = float("inf")
         workers.wake = node.keys.workers.on_change = partial(self._turn_in, 0.001)
-        clients: Any = node.scanner, Producer(world, node), node
-        workers.open(Host(context, node.router, TaskReports(), workers.totals, *clients, world.restores.loss))
+        clients: Any = Producer(world, node), node
+        workers.open(
+            Host(context, node.thread, node.inbox, TaskReports(), workers.totals, *clients, world.restores.loss)
+        )
 
     @property
-    def sites(self) -> list[AgentSite]:
+    def sites(self) -> list[GuestSite]:
         self._sites = [site for site in self._sites if not site.is_stopped]
         return self._sites
 
@@ -90,8 +94,7 @@ class Hosting:
 
     def leftovers(self) -> dict[str, Any]:
         parts: dict[str, Any] = {site.name: site.leftovers() for site in self.sites}
-        parts["router"] = set(self._node.router._agents.values()) ^ set(self.workers.agents)
-        parts["offer turns"] = self._node.router._told_at.keys() - self._node.router._agents.keys()
+        parts["flows"] = set(self._node.thread._workers) ^ {each.flow for each in self.workers.connected}
         return {name: part for name, part in parts.items() if part}
 
     def _turn_in(self, wait_s: float) -> None:
@@ -102,7 +105,7 @@ class Hosting:
     def _turn(self, at: float) -> None:
         if at == self._turn_s:
             self._turn_s = float("inf")
-            if self.workers.agents and self.workers._thread.is_alive():
+            if self.workers.connected and self.workers._thread.is_alive():
                 self._turn_in(self.workers._turn(self._world.now) + 1e-6)
 
 
@@ -114,7 +117,7 @@ class _Call(Connection):
         self._world, self._workers, self.link = world, hosting.workers, link
         self._greeting: list[Any] = []
         self._greeted_s = 0.0
-        self._agent: Agent | None = None
+        self._worker: ConnectedWorker | None = None
         link.up.receive, link.up.ended = self._receive, partial(self._end, "the connection was lost")
 
     def put(self, messages: Iterable[protocol.ToWorker]) -> None:
@@ -130,12 +133,12 @@ class _Call(Connection):
             self.link.up.reset()
 
     def _receive(self, message: protocol.FromWorker) -> None:
-        if self._agent is None:
+        if self._worker is None:
             self._greet(message)
         elif isinstance(message, protocol.Goodbye):
-            self._block(partial(self._agent.receive, message))
+            self._block(partial(self._worker.receive, message))
         else:
-            self._agent.receive(message)
+            self._worker.receive(message)
 
     def _greet(self, message: protocol.FromWorker) -> None:
         self._greeted_s = self._greeted_s or self._world.now
@@ -151,7 +154,7 @@ class _Call(Connection):
 
         def attach() -> None:
             try:
-                self._agent = self._workers.attach(hello, self._greeted_s, manifest, rest[: hello.held], self)
+                self._worker = self._workers.attach(hello, self._greeted_s, manifest, rest[: hello.held], self)
             except Unavailable as error:
                 self.close(str(error))
             self._workers.wake()
@@ -170,35 +173,42 @@ class _Call(Connection):
 
     def _end(self, why: str) -> None:
         self.close(why)
-        if self._agent is not None and not self.link.up.is_busy:
-            self._agent.disconnect(why)
+        if self._worker is not None and not self.link.up.is_busy:
+            self._worker.disconnect(why)
             self._workers.wake()
 
 
-def _new_agent(world: World, host: Host, attachment: Attachment, call: _Call) -> Agent:
+def _raise(error):
+    raise error
+
+
+def _new_worker(world: World, host: Host, attachment: Attachment, call: _Call) -> ConnectedWorker:
     world.progress.moved(attachment.ledger.session)
-    site = AgentSite(world, Agent(host, attachment, call), call.link)
+    site = GuestSite(world, ConnectedWorker(host, attachment, call), call.link)
     call.link.host.hosting.sites.append(site)
-    return site.agent
+    return site.worker
 
 
-class AgentSite(FlowSite):
-    """The flow thread of an agent. It is paused and dies with its host."""
+class GuestSite(FlowSite):
+    """A guest on one host. It is paused and dies with that host."""
 
-    def __init__(self, world: World, real: Agent, link: Link) -> None:
-        self.agent, self.host, self.guest, self._link = real, link.host, link.guest, link
+    def __init__(self, world: World, real: ConnectedWorker, link: Link) -> None:
+        self.worker, self.host, self.guest, self._link = real, link.host, link.guest, link
         self.name, self.keys = f"{link.guest.name}@{link.host.name}", real._ledger
         self.runner, real._ledger.site = link.guest, self
-        super().__init__(world, real.inbox)
-        self._follow(real.flow)
+        self._follow(world, real.flow)
+        real.flow._context.failed = _raise
         self._offer, real.executor.offer = real.executor.offer, self._checked_offer
         if link is link.guest.link:
             link.guest.site = self
-        self._turn_in(0.0)
+
+    @property
+    def reasons(self):
+        return self.flow.feed.reasons
 
     @property
     def is_stopped(self) -> bool:
-        return not self.flow._thread.is_alive()
+        return self.flow.has_ended
 
     @property
     def is_alive(self) -> bool:
@@ -213,9 +223,14 @@ class AgentSite(FlowSite):
         return self.host.clock_error_ms
 
     def leftovers(self) -> dict[str, Any]:
-        proxy = self.agent.executor
-        parts = {"open": proxy._open, "unsettled": proxy._unsettled, "unaccounted": proxy._unaccounted}
-        parts["former agent"] = not (self.guest.is_alive and self._link is self.guest.link)
+        proxy = self.worker.executor
+        parts = {
+            "open": proxy._open,
+            "unsettled": proxy._unsettled,
+            "delivered": self.flow.feed._delivered,
+            "unaccounted": proxy._unaccounted,
+        }
+        parts["former connection"] = not (self.guest.is_alive and self._link is self.guest.link)
         return super().leftovers() | {name: part for name, part in parts.items() if part}
 
     def _checked_offer(self, tasks: Sequence[Task]) -> None:

@@ -123,7 +123,7 @@ class Invariants:
         """Check the tasks that are passed to the executor against the pauses and purges of this moment."""
         rules = self._world.rules
         for task in tasks if self._world.scenario.is_connected else ():
-            tenant = node.flow.origin(task.key).queue.tenant
+            tenant = node.flow.tasks.origin(task.key).queue.tenant
             if tenant in rules.paused_tenants or tenant in rules.purged_tenants:
                 raise Violation(f"stopped tenant offered: key {task.key} of {tenant}")
 
@@ -172,7 +172,7 @@ class Invariants:
             self.guests.succeeded(task.key)
         if node.is_alive and not has_failed:
             self._succeeded.setdefault(task.key, {})[node.session] = node
-        if node.is_alive and task.key in node.flow._tasks._cancels._cancelled:
+        if node.is_alive and task.key in node.flow.tasks._cancels._cancelled:
             self._interrupted.setdefault(task.key, set()).add(node)
 
     def started(self, node: Node, key: int, after: int) -> None:

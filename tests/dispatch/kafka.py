@@ -179,7 +179,7 @@ class Kafka:
         key, queue, value = self.tier[offset]
         origin = RecordOrigin(queue, "tier", self.number_of(key), 0, Source.TIER)
         owner.delayer.offered.add(offset)
-        owner.flow.offer_due(RawRecords(origin, [key], [value], [offset]))
+        owner.thread.offer_due(RawRecords(origin, [key], [value], [offset]))
 
 
 class Producer:
@@ -276,7 +276,7 @@ class Scanner:
             self._world.invariants.checks["reread"] += 1
             has_failed = self._world.kafka.is_down or self._world.chance.random() < self._world.loss
             found = ([], request.first) if has_failed else self._partitions[request.partition].read(*request[3:])
-            self._node.router.put(Fetched(request, *found))
+            self._node.inbox.put(Fetched(request, *found))
 
         self._world.after(self._world.jitter(0.02), answer, self._node)
 

@@ -95,6 +95,7 @@ class State:
     permits: TaskPermits = field(default_factory=lambda: TaskPermits(Account(PermitsTable())))
     address: str = "here"
     name: str = "n1"
+    handlers: tuple[str, ...] = ("a",)
     is_drained: bool = False
     is_connected: bool = True
     absent: set[str] = field(default_factory=set)
@@ -141,6 +142,9 @@ class State:
 
     def keys_from(self, assignment_id: object) -> set[int]:
         return self.in_flight
+
+    def in_other_executors(self, keys):
+        return set()
 
     def peers(self) -> list[str]:
         return ["peer"]
@@ -196,7 +200,7 @@ class OneNode:
         self.queues.handle_log_event(Scanned(PARTITION, groups, stop, self.time[1], size), *self.time)
 
     def dispatch(self, slots: int) -> list[Instruction]:
-        return self.queues.dispatch(Capacity(slots), 1 << 30, *self.time)
+        return self.queues.own.dispatch(Capacity(slots), 1 << 30, *self.time)
 
     def receive(self, message: Message) -> list[Instruction]:
         return self.queues.receive("peer", encode_message(message), *self.time, may_lend=True)

@@ -50,8 +50,8 @@ TOPOLOGY += (*GUEST_FAULTS, *LINK_FAULTS, "restart_guest")
 
 
 def _status(node: Node) -> NodeNews:
-    own = NodeNews(handlers=list(node.workers.handlers), index=node.flow.summary)
-    return with_workers(own, node.hosting.workers.agents)
+    own = NodeNews(handlers=list(node.workers.handlers), index=node.thread.summary)
+    return with_workers(own, node.hosting.workers.connected)
 
 
 class Progress:
@@ -93,7 +93,7 @@ class Progress:
         self._since_s = {name: self._since_s.get(name, world.now) for name in suspicions}
         for name, (allowed_s, message) in suspicions.items():
             if world.now - self._since_s[name] > allowed_s + LEDGER_DELAYS * world.scenario.lag_s:
-                reasons = {node.name: node.flow.summary.reasons for node in world.runners()}
+                reasons = {node.name: node.reasons for node in world.runners()}
                 raise Violation(f"{message}, for {world.now - self._since_s[name]:.2f} s; reported: {reasons}")
 
     def _has_fault(self) -> bool:
@@ -130,7 +130,7 @@ class Progress:
                     message = f"idle wait: key {key} of {task.handler} could start on {node.name}"
                     yield (key, world.invariants.starts[key]), (allowed_s, message)  # a run can fit between two looks
         for node in world.runners():
-            for handler, reason, _ in node.flow.summary.reasons:
+            for handler, reason, _ in node.reasons:
                 world.invariants.checks[f"reason {reason.cause.name}"] += 1
                 if not self._is_true(reason, handler, node, queued, quotas):
                     yield (node, handler, reason), (REASON_LAG_S, f"false reason: {node.name}, {handler}, {reason}")
@@ -175,7 +175,10 @@ class Progress:
         """A node retries the tasks of failed batches in one call at a time."""
         world, failures = self._world, self._world.invariants.failures
         return bool(world.handlers[task.handler].batch and failures[key]) and any(
-            run.key != key and failures[run.key] and run.node.flow.is_running(key) and run.key in world.submits
+            run.key != key
+            and failures[run.key]
+            and run.node.flow.tasks.is_task_running(key)
+            and run.key in world.submits
             for run in world.invariants.runs
         )
 

@@ -186,11 +186,11 @@ class Searcher:
     """Runs the real `LossSearch` of one node, and provides its `Evidence`."""
 
     def __init__(self, world: World, node: Node) -> None:
-        self._world, self._node, self.watched = world, node, node.flow._queues.watched
+        self._world, self._node, self.watched = world, node, node.thread._queues.watched
         self._losses = [Loss(world.restores.loss.below, "the ledger was restored")]
         self._search = LossSearch(node.keys, self)
-        node.flow.lose_ledger(world.restores.loss)
-        node.flow.follow_losses(self._search)
+        node.life.lose_ledger(world.restores.loss)
+        node.thread.follow_losses(self._search)
         world.after(SEARCH_S, self._check, node)
 
     def _check(self) -> None:

@@ -11,12 +11,11 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from quorate.cluster.node.dispatch import commits
+from quorate.cluster.node.dispatch import commits, shortlist
 from quorate.cluster.node.dispatch.index import index, overflow, partition
-from quorate.cluster.node.dispatch.loans import outgoing_loans
 from quorate.cluster.node.dispatch.review import pacing
 from quorate.cluster.node.dispatch.sweep import copy_forward, sweep
-from quorate.cluster.node.flow import flow_thread, tasks_in_flight
+from quorate.cluster.node.flow import executor_flow, tasks_in_flight
 from quorate.cluster.node.lifecycle import life_driver, suspects
 from quorate.cluster.node.ordering import bursts, order_upkeep
 from quorate.cluster.node.recovery import key_ceiling
@@ -33,7 +32,7 @@ from tests.dispatch.world import World
 THRESHOLDS = (
     (copy_forward, "COPY_AFTER", ((500, 0.4),)),
     (sweep, "NEWEST_KEPT", 1),
-    (outgoing_loans, "OFFERS_PER_HANDLER", 16),
+    (shortlist, "LISTED_PER_HANDLER", 16),
     (overflow, "UNSERVED_MAX", 1),
     (pacing, "VISITS_PER_STEP", 5),
     (commits, "CHECKPOINTED_QUEUES_MAX", 5),
@@ -42,7 +41,7 @@ THRESHOLDS = (
     (index, "SUSPECTS_MAX", 30),
     (index, "READ_AHEAD", (2, 16)),
     (index, "PROTECTED_S", 0.3),
-    (flow_thread, "IN_FLIGHT_BYTES_MAX", 2 << 20),
+    (executor_flow, "IN_FLIGHT_BYTES_MAX", 2 << 20),
     (suspects, "PROBATION_S", 1.0),
     (order_upkeep, "SKIP_AFTER_S", 1.0),
     (bursts, "ABANDONED_AFTER_MS", 2000),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import structs
 
 from quorate.cluster.node.flow import gathering
-from quorate.cluster.node.flow.gathering import Gathering
+from quorate.cluster.node.flow.gathering import Waits
 from quorate.cluster.values.log.records import Source
 from quorate.executor import Guarantee
 from tests.dispatch.mutant import Mutant
@@ -45,13 +45,13 @@ class SuccessChecker:
         voters = world.living()[: world.scenario.nodes]
         if key % AWAITED_EVERY == 0 and voters:
             voter = self._waiters[key] = voters[key // AWAITED_EVERY % len(voters)]
-            if voter.flow._tasks.gathering.note_wait([key], world.now):
+            if voter.thread._waits.note_wait([key], world.now):
                 voter.inbox.wake()
             self._awaited_s[key] = world.now
 
     def ended(self, node: Node, key: int) -> None:
         self._ended_s[node, key] = self._world.now
-        if not node.is_guest and (origin := node.flow._tasks.origin(key)) and origin.source is Source.TIER:
+        if not node.is_guest and (origin := node.flow.tasks.origin(key)) and origin.source is Source.TIER:
             self._from_tier.add(key)
 
     def fault(self, node: Node, key: int) -> str:
@@ -101,11 +101,11 @@ def backlog(seed: int, run_s: float, **options: Any) -> Scenario:
     return Scenario(seed=seed, submits=submits, slots=2, handlers={PLAIN: options})
 
 
-_can_wait, _announcement = Gathering.can_wait, Gathering.announcement
+_can_wait, _announcement = Waits.can_wait, Waits.announcement
 
 
 def _ignoring(change: Any) -> tuple[Any, str, Any]:
-    return Gathering, "can_wait", lambda self, record, now: _can_wait(self, change(record), now)
+    return Waits, "can_wait", lambda self, record, now: _can_wait(self, change(record), now)
 
 
 def _unordered(record: Any) -> Any:
@@ -134,10 +134,10 @@ def _joining_after_a_wait(seed: int) -> Scenario:
 
 
 def _announcing(change: Any) -> tuple[Any, str, Any]:
-    def announcement(self: Gathering, now: float, executed: Any) -> Any:
+    def announcement(self: Waits, now: float, executed: Any) -> Any:
         return (message := _announcement(self, now, executed)) and change(message)
 
-    return Gathering, "announcement", announcement
+    return Waits, "announcement", announcement
 
 
 def _two_orders(seed: int) -> Scenario:

@@ -47,7 +47,7 @@ def test_a_checked_retry_waits_for_its_limit_only_while_it_can_run(action, optio
         world.run_until(ACTS_S - 0.1)
         node, claims = world.nodes["n0"], world.ledger.machine.claims
         assert (node.life.state(1), world.invariants.is_finished(2)) == (State.AWAITING_PERMIT, True)
-        assert (ONCE, Cause.NAMED_LIMIT, 1) in [(name, why.cause, n) for name, why, n in node.flow.summary.reasons]
+        assert (ONCE, Cause.NAMED_LIMIT, 1) in [(name, why.cause, n) for name, why, n in node.reasons]
         attempt = claims.get(1).attempt
         world.run_until(ACTS_S + 1.0)
         claim = claims.get(1)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.executor_flow import ExecutorFlow
 from quorate.consensus.ledger.commands import Opcode
 from tests.dispatch import handing_on
 from tests.dispatch.ledger import Replica
@@ -37,13 +37,13 @@ def test_a_backlog_under_a_concurrency_limit_needs_no_call_for_most_tasks(monkey
 
 
 def test_a_backlog_of_short_tasks_is_dispatched_several_at_a_time(monkeypatch):
-    sizes, deliver = [], FlowThread._deliver
+    sizes, deliver = [], ExecutorFlow._deliver
 
     def record(self, deliveries, now):
         sizes.extend([sum(len(records.offsets) for records, _ in deliveries)] * bool(deliveries))
         deliver(self, deliveries, now)
 
-    monkeypatch.setattr(FlowThread, "_deliver", record)
+    monkeypatch.setattr(ExecutorFlow, "_deliver", record)
     with simulated(handing_on.short_backlog(1)) as world:
         world.run()
     assert sum(sizes) / len(sizes) > 1.25  # the turns for writes and marks take single tasks

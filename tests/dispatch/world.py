@@ -152,7 +152,7 @@ class World:
             while self.now < node.paused_until_s + waking_s:
                 self.run_until(node.paused_until_s + waking_s)
             self.suspended = None
-        if not node.is_alive:
+        if not node.host.is_alive:
             raise _Crash
 
     def trace(self, text: str) -> None:
@@ -166,7 +166,7 @@ class World:
         self.invariants.check_outcomes()
         self.debouncing.check_outcomes()
         for each in self.living():
-            self.invariants.checks.update(each.flow.counters)
+            self.invariants.checks.update(each.thread.counters)
 
     def run_until(self, until_s: float) -> None:
         while self._events[0][0] < until_s:
@@ -291,7 +291,7 @@ class World:
             self._act(change.action, self.nodes[f"n{change.node}"])
 
     def _act(self, action: str, place: Any) -> None:
-        """Apply an action to the node or the guest that is closest to `place`, which may also be an agent."""
+        """Apply an action to the node or the guest that is closest to `place`, which may also be a guest on one host."""
         if hasattr(self.guest_changes, action):
             actor, target = self.guest_changes, self._guest_of(place) if isinstance(place, Node) else place.guest
         else:

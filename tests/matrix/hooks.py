@@ -43,7 +43,7 @@ class Hook:
     is_after: bool = False
 
 
-QUEUES: Final = "quorate.cluster.node.dispatch.task_queues:TaskQueues"
+QUEUES: Final = "quorate.cluster.node.dispatch.feed:Feed"
 READ: Final = "quorate.cluster.node.dispatch.delivery:Delivery.admit"  # called on the owner, and on a borrower too
 
 

@@ -65,7 +65,7 @@ MARKS: Final = "consensus/ledger/marks.py"
 OFFSETS: Final = "cluster/kafka/consuming/saving.py"
 DELAYS: Final = "cluster/node/delays/delay_flow.py"
 PARKED: Final = "cluster/node/dispatch/parked.py"
-QUEUES: Final = "cluster/node/dispatch/task_queues.py"
+QUEUES: Final = "cluster/node/dispatch/feed.py"
 
 NEVER_RETRIED: Final = "at-most-once tasks are never retried"
 NEVER_CHECKED: Final = "only exactly-once tasks are checked"

@@ -118,8 +118,8 @@ class Delivery:
         to_park = blocked_keys(claims.values(), self._ledger, own_is_free=not is_lending)
         if not origin.queue.ordered:  # an ordered task never runs without a claim, and its successors are waiting
             to_park |= self._node.unacknowledged_cancels(keys)
-        # Park the tasks that are out on loan. When lending, also park those that are in flight here.
-        to_park |= self._outgoing.lent_among(keys)
+        # Park the tasks that are out on loan, and those that are in flight in another executor.
+        to_park |= self._outgoing.lent_among(keys) | self._node.in_other_executors(keys)
         if is_lending:
             to_park.update(key for key in keys if key in self._node.in_flight)
         to_park.update(self._copy_forward.busy_copies(keys))

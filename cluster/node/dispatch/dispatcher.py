@@ -62,7 +62,7 @@ class _WorkerTime:
     def prune(self, active: Container[str]) -> None:
         """Forget the names that are not `active`, except for those that are furthest ahead of the clock.
 
-        A borrower is offered only some of the tenants at a time, and must not forgive the others their long tasks.
+        A worker or a borrower sees only some of the tenants at a time, and must not forgive the others their long tasks.
         """
         ahead = (name for name, used_s in self.used_s.items() if used_s > self.clock_s and name not in active)
         debtors = set(nlargest(DEBTORS_MAX, ahead, key=self.used_s.__getitem__))
@@ -155,6 +155,9 @@ class Dispatcher:
 
     def __bool__(self) -> bool:
         return bool(self._queued)
+
+    def __contains__(self, queue: object) -> bool:
+        return queue in self._queued
 
     def wake(self, queue: QueueId) -> None:
         """Add a queue that may have tasks. It competes until it is found empty or has no task to take."""

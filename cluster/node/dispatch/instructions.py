@@ -127,6 +127,13 @@ class TierResult(NamedTuple):
     was_dispatched: bool = False
 
 
+class ToWorker(NamedTuple):
+    """Carry out these instructions for the worker of this `Feed`."""
+
+    feed: Hashable
+    instructions: Sequence[Instruction]
+
+
 class Vanished(NamedTuple):
     """Log that unfinished records are no longer in Kafka. `tasks` is their number."""
 
@@ -146,6 +153,7 @@ Effect = (
     | Permit
     | Withdraw
     | TierResult
+    | ToWorker
     | Vanished
     | Reread
     | Progress
@@ -206,7 +214,7 @@ class Slots(Protocol):
 
 
 class NodeState(Protocol):
-    """The current state of the node that dispatches."""
+    """The current state of the node that dispatches, as it applies to one executor: its own, or a worker's."""
 
     @property
     def rules(self) -> OperatorRules: ...
@@ -239,7 +247,13 @@ class NodeState(Protocol):
 
     @property
     def in_flight(self) -> Container[int]:
-        """The keys of the tasks that were delivered here, until they finish or are returned to their queue."""
+        """The keys of the tasks that were delivered to any executor here, until they finish or are given back."""
+
+    @property
+    def handlers(self) -> Collection[str]: ...
+
+    def in_other_executors(self, keys: Sequence[int]) -> set[int]:
+        """Return those of the keys that are in flight in another executor of this node."""
 
     @property
     def in_flight_bytes(self) -> Mapping[str, int]:
@@ -278,7 +292,7 @@ class NodeState(Protocol):
         """Return the keys in flight that came from this partition or borrowed batch."""
 
     def peers(self) -> Collection[str]:
-        """Return the addresses of the connected nodes, and this node's own if it has workers."""
+        """Return the addresses of the connected nodes."""
 
     def is_for_workers(self, handler: str) -> bool:
         """Return whether any worker of the cluster has declared the handler, even one that has left."""

@@ -1,19 +1,19 @@
 """Plans and tracks the requests that read records from Kafka again by offset.
 
 A node keeps the offsets of all its unfinished tasks in an `Index`, but caches only some of their *bodies* (the values
-of the Kafka records). It reads records again for five purposes:
+of the Kafka records). It reads records again for four purposes:
 
 - To refill the cache of a subqueue.
 - To sort the head of an *overflow* by tenant (`overflow.py`).
 - To *sweep* a partition, that is, to search it for cancelled, expired and long-waiting tasks (`sweep/`).
 - To judge dependents whose bodies are not cached (`dependents.py`).
-- To complete a loan. If the tasks' bodies are too large to send, the lender sends only the offsets.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from itertools import count, islice
+from collections.abc import Iterator
+from itertools import islice
 from typing import NamedTuple
 
 from pyroaring import BitMap64
@@ -24,25 +24,17 @@ from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.node.dispatch.sweep.copies import Copies
 from quorate.cluster.node.dispatch.sweep.sweep import RANGE_OFFSETS_MAX, Sweep
 from quorate.cluster.values.log.log_events import Fetched, Reread
-from quorate.cluster.values.log.records import RawRecords
 
 # How many subqueues may have an open request. Requests are served in order, so more would only delay an urgent one.
 SUBQUEUES_MAX = 2
 # The maximum size of one read, for each purpose.
 SUBQUEUE_BYTES = 2 << 20
 SWEEP_BYTES = 512 << 10
-LOAN_BYTES = 16 << 20
 # The cache can exceed its budget, because recently read bodies are protected from eviction. Above `CACHE_OVERSHOOT`
 # times the budget, only subqueues without any cached body are refilled, with at most `OVER_BUDGET_BYTES` per read.
 CACHE_OVERSHOOT = 1.25
 OVER_BUDGET_BYTES = 64 << 10
 PAUSE_AFTER_FAILURE_S = 0.2
-
-
-class BorrowedBodies(NamedTuple):
-    """A loan whose records came without their bodies."""
-
-    records: RawRecords
 
 
 class OverflowHead(NamedTuple):
@@ -54,23 +46,22 @@ class UnreadDependents(NamedTuple):
     subqueue: Subqueue
 
 
-Purpose = Subqueue | OverflowHead | UnreadDependents | Partition | BorrowedBodies
+Purpose = Subqueue | OverflowHead | UnreadDependents | Partition
 
 
 class Rereads:
     """Creates read requests, and remembers the purpose of each one until it is answered."""
 
-    def __init__(self, index: Index, sweep: Sweep, copies: Copies, first_number: int = 1) -> None:
+    def __init__(self, index: Index, sweep: Sweep, copies: Copies, numbers: Iterator[int]) -> None:
         self._index = index
         self._sweep = sweep
         self._copies = copies
         self._open: dict[int, Purpose] = {}  # by request number
-        self._numbers = count(first_number)
+        self._numbers = numbers
         self._resume_s = 0.0  # after a failed read, `plan` requests nothing until this time
 
-    def loans(self) -> list[RawRecords]:
-        """Return the borrowed records whose bodies are being read."""
-        return [purpose.records for purpose in self._open.values() if isinstance(purpose, BorrowedBodies)]
+    def __contains__(self, number: object) -> bool:
+        return number in self._open
 
     def plan(self, now: float, *, may_sweep: bool) -> list[Reread]:
         """Return new requests for subqueues that need bodies, and for the sweep."""
@@ -126,12 +117,6 @@ class Rereads:
                 first, last = offsets.min(), offsets[offsets.rank(offsets.min() + RANGE_OFFSETS_MAX) - 1]
                 return [self._request(UnreadDependents(subqueue), topic, number, first, last + 1, SWEEP_BYTES)]
         return []
-
-    def for_loan(self, records: RawRecords) -> Reread:
-        """Return a new request for the bodies of borrowed records."""
-        origin, offsets = records.origin, records.offsets
-        first, stop = min(offsets), max(offsets) + 1
-        return self._request(BorrowedBodies(records), origin.topic, origin.partition, first, stop, LOAN_BYTES)
 
     def answered(self, fetched: Fetched, now: float) -> Purpose:
         """Close the request that `fetched` answers, and return its purpose."""

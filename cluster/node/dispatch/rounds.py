@@ -1,4 +1,4 @@
-"""Fills the executor's free slots. One such pass is a *round*, and gives out the slots in this order:
+"""Fills one executor's free slots. One such pass is a *round*, and gives out the slots in this order:
 
 1. Tasks that are on their way keep their slots. They wait for a loan, a permit, or the closing of their burst.
 2. Debounced tasks whose bursts have been closed.
@@ -9,22 +9,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from quorate.cluster.node.dispatch.claimed_tasks import ClaimedTasks
 from quorate.cluster.node.dispatch.dispatcher import DEFERRED, Dispatcher
 from quorate.cluster.node.dispatch.holds.all_holds import Holds
+from quorate.cluster.node.dispatch.holds.available_tasks import AvailableTasks
 from quorate.cluster.node.dispatch.holds.closing_bursts import ClosingBursts
 from quorate.cluster.node.dispatch.holds.limiting import Limiting
 from quorate.cluster.node.dispatch.holds.this_node import InFlight
 from quorate.cluster.node.dispatch.index.index import Index
 from quorate.cluster.node.dispatch.instructions import Slots
 from quorate.cluster.node.dispatch.loans.borrower import Borrower
-from quorate.cluster.node.dispatch.loans.incoming_loans import IncomingLoans
-from quorate.cluster.node.dispatch.loans.outgoing_loans import OutgoingLoans
 from quorate.cluster.node.dispatch.ordering import Ordering
 from quorate.cluster.node.dispatch.permitting import Permitting
+from quorate.cluster.node.dispatch.shortlist import Shortlist
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.records import RawRecords
 
@@ -33,7 +33,10 @@ UNREADABLE_BATCH = 500
 
 
 class Rounds:
-    """Takes tasks from the index or asks to borrow them, and passes them to `permitting`."""
+    """Takes tasks from the index or asks to borrow them, and passes them to `permitting`.
+
+    `spread_woken` is `DispatchParts.spread_woken`.
+    """
 
     def __init__(
         self,
@@ -46,10 +49,11 @@ class Rounds:
         limiting: Limiting,
         closing_bursts: ClosingBursts,
         in_flight: InFlight,
-        incoming: IncomingLoans,
-        outgoing: OutgoingLoans,
+        available: AvailableTasks,
+        shortlist: Shortlist,
         borrower: Borrower,
         permitting: Permitting,
+        spread_woken: Callable[[], None],
     ) -> None:
         self._dispatcher = dispatcher
         self._index = index
@@ -59,8 +63,9 @@ class Rounds:
         self._limiting = limiting
         self._closing_bursts = closing_bursts
         self._in_flight = in_flight
-        self._incoming = incoming
-        self._outgoing = outgoing
+        self._available = available
+        self._shortlist = shortlist
+        self._spread_woken = spread_woken
         self._borrower = borrower
         self._permitting = permitting
         self._now = 0.0  # the times of the current round
@@ -69,22 +74,25 @@ class Rounds:
 
     @property
     def is_due(self) -> bool:
-        """Whether a queue of this node has been woken, so that a round should follow immediately."""
-        return self._index.has_woken or self._has_untried
+        """Whether a queue has been woken, so that a round should follow immediately."""
+        return self._has_untried or self._available.has_woken
 
     def has_candidates(self) -> bool:
         """Return whether a round may find anything to do."""
-        has_woken = self.is_due or self._incoming.has_woken
-        return bool(self._dispatcher or has_woken or self._limiting.has_waiters or self._claimed)
+        return bool(self._dispatcher or self.is_due or self._limiting.has_waiters or self._claimed)
+
+    def wake(self, queues: Iterable[QueueId]) -> None:
+        """Let queues that may have become able to start compete in the next round."""
+        for queue in queues:
+            if queue.tenant != OVERFLOW:
+                self._dispatcher.wake(queue)
+                self._claimed.wake(queue)
+                self._has_untried = True
 
     def collect_woken(self) -> None:
-        """Let the queues that may have become able to start compete in the next round, and be offered."""
-        if self._index.has_woken:
-            woken = self._index.take_woken()
-            self._outgoing.wake(woken)
-            self._wake(woken)
-        if self._incoming.has_woken:
-            self._wake(self._incoming.take_woken())
+        self._spread_woken()
+        if self._available.has_woken:
+            self.wake(self._available.take_woken())
 
     def add_claimed(self, record: RawRecords) -> None:
         """Let a claimed task request its permit in the next round."""
@@ -110,18 +118,13 @@ class Rounds:
         if self._claimed:
             self._permitting.serve_claimed(slots, now, wall_ms)
         self._dispatcher.run(slots, self._holds.may_dispatch, self._take)
-        # Records that are not tasks need no slot. They are delivered under the handler name "", to be dead-lettered.
+        self._permitting.start_reused(now)
+
+    def take_unreadable(self) -> None:
+        """Deliver the records that are not tasks, under the handler name "", to be dead-lettered. They need no slot."""
         has_unreadable = (UNREADABLE.handler, UNREADABLE.kind) in self._index.waiting
         if has_unreadable and self._in_flight.tasks_of(UNREADABLE.handler) < UNREADABLE_BATCH:
             self._take_local(UNREADABLE, UNREADABLE_BATCH)
-        self._permitting.start_reused(now)
-
-    def _wake(self, queues: Iterable[QueueId]) -> None:
-        for queue in queues:
-            if queue.tenant != OVERFLOW:
-                self._dispatcher.wake(queue)
-                self._claimed.wake(queue)
-                self._has_untried = True
 
     def _take_for_waiter(self, slots: Slots, queue: QueueId) -> bool | None:
         """Take the task for which a limit has become available. See `Limiting.serve`."""
@@ -159,6 +162,7 @@ class Rounds:
         records = self._ordering.take(older_queue, count, bytes_max, self._now, self._wall_ms, closable=closable)
         if records is None:
             return 0
+        self._shortlist.served(queue)
         newly_closing = len(self._closing_bursts) - closing_before
         self._in_flight.took(queue.handler, sum(map(len, records.values)))
         started = newly_closing + self._permitting.start(records, self._now, self._wall_ms)

@@ -16,48 +16,41 @@ class Upkeep:
     def __init__(self, parts: DispatchParts, review: Review) -> None:
         self._parts = parts
         self._review = review
-        self._session = parts.ledger.session
 
     def wait_s(self, now: float, longest_s: float, may_dispatch: bool) -> float:
         """Return how long the caller may sleep before the next turn, if no event arrives."""
         parts = self._parts
-        if self._review.is_under_way or (may_dispatch and parts.rounds.is_due):
+        has_news = parts.index.has_woken or parts.offers.has_woken or parts.newly_offered
+        if self._review.is_under_way or has_news:
             return 0.0
         if parts.commits.is_handing_over or parts.outgoing.is_settling:
-            return OFFER_INTERVAL_S
+            longest_s = min(longest_s, OFFER_INTERVAL_S)
         polls = parts.parked.next_poll_s, parts.ordering.next_poll_s, parts.dependents.next_poll_s
-        due_times = *polls, parts.outgoing.next_offer_s, *parts.holds.poll_times()
-        return min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
+        due_times = *polls, parts.outgoing.next_offer_s, parts.shortlist.due_s if parts.workers else None
+        longest_s = min([longest_s, *(max(0.0, due - now) for due in due_times if due is not None)])
+        return parts.own.wait_s(now, longest_s, may_dispatch)
 
     def turn(self, now: float, wall_ms: int, *, is_connected: bool) -> None:
         """Take in what the ledger and the clock have changed, and then act on the queues as they are after that."""
-        self._follow_session(now, wall_ms)
+        parts = self._parts
+        parts.own.follow_session(now, wall_ms)
+        parts.shortlist.maintain(bool(parts.workers or parts.node.peers()))
         self._poll(now, wall_ms, is_connected=is_connected)
         self._review.advance(now, wall_ms, is_connected=is_connected)
         # Polls and the review wake queues, and a queue is offered only once it has been collected.
-        self._parts.rounds.collect_woken()
+        parts.own.rounds.collect_woken()
         self._send(now, wall_ms, is_connected=is_connected)
-        if not self._parts.dispatcher:  # no round will come, so the last round's slots would become outdated
-            self._parts.holds.follow(None)
-
-    def _follow_session(self, now: float, wall_ms: int) -> None:
-        """Give up the loans and permits of a session that has ended, before any later step can use them."""
-        parts = self._parts
-        if self._session != (session := parts.ledger.session):
-            self._session = session
-            parts.borrower.revoke_loans()
-        parts.permitting.follow_session(now, wall_ms)
 
     def _poll(self, now: float, wall_ms: int, *, is_connected: bool) -> None:
         """End the waits for the ledger, for deadlines and for other nodes that are over."""
         parts = self._parts
-        parts.delivery.unpark(now)
+        parts.own.delivery.unpark(now)
         self._instruct(parts.ordering.poll(now))
         parts.dependents.poll(now, wall_ms)
         # Postponed requests wait for bursts to close, which `ordering` has just looked up.
         parts.lender.answer_postponed(now, wall_ms, is_connected=is_connected)
-        parts.holds.poll(now, wall_ms)
-        parts.borrower.expire_asks(now)
+        parts.own.poll(now, wall_ms)
+        parts.offers.expire(now)
         parts.outgoing.settle(now)
 
     def _send(self, now: float, wall_ms: int, *, is_connected: bool) -> None:
@@ -66,10 +59,9 @@ class Upkeep:
         # Choose the offers first. Withholding a tenant's queue takes a place in a limit's line, which the permit
         # request carries. It also makes room for the tenants in the overflow, which the rereads then fetch.
         offers = parts.outgoing.offer(now, wall_ms, may_lend=is_connected)
-        parts.permitting.send_requests(now, wall_ms)
+        parts.own.send(now, wall_ms)
         self._instruct(parts.commits.progress(now))
-        self._instruct(parts.rereads.plan(now, may_sweep=is_connected and parts.delivery.has_room))
-        self._instruct(parts.incoming.report(now))
+        self._instruct(parts.rereads.plan(now, may_sweep=is_connected and parts.own.delivery.has_room))
         self._instruct(offers)
 
     def _instruct(self, instructions: Iterable[Instruction]) -> None:

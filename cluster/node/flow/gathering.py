@@ -37,20 +37,22 @@ AWAITED_MAX = 20_000  # beyond this, the oldest keys are forgotten
 RECENT_MAX = 4096  # the handlers of at least this many recent successes are known
 
 
-class Gathering:
-    """The gathered successes of one node. `record_of` looks up a task in flight.
+class Waits:
+    """What a node knows of the waits in the cluster.
+
+    `record_of` looks up a task that is in flight in any executor of the node, and `is_gathered` says whether its success
+    is being delayed.
 
     Attributes:
-        outcomes: The gathered successes, by key.
-        due_s: When they must be passed on, or infinity if there are none.
-        are_fresh: Whether all of them were fresh, which means that their handlers are not awaited.
+        is_hurried: Set when a gathered success is waited for. The flow thread then passes all of them on.
+        expected_until_s: Until when no mark is delayed, because a caller or a dependent may be waiting for it.
     """
 
-    def __init__(self, record_of: Callable[[int], Record | None]) -> None:
-        self.outcomes: dict[int, Outcome] = {}
-        self.due_s = math.inf
-        self.are_fresh = True
+    def __init__(self, record_of: Callable[[int], Record | None], is_gathered: Callable[[int], bool]) -> None:
+        self.is_hurried = False
+        self.expected_until_s = 0.0
         self._record_of = record_of
+        self._is_gathered = is_gathered
         self._new_waits: deque[tuple[float, Sequence[int]]] = deque(maxlen=AWAITED_MAX)
         self._unannounced: deque[tuple[float, Sequence[int]]] = deque(maxlen=AWAITED_MAX)
         self._for_summary: deque[int] = deque(maxlen=SUMMARY_KEYS_MAX)
@@ -65,7 +67,7 @@ class Gathering:
         """Record that a caller waits on this node, and return whether that needs a turn. Any thread may call this."""
         keys = keys[-KEYS_PER_WAIT:]
         self._new_waits.append((now, keys))
-        return now >= self._next_summary_s or any(key in self.outcomes for key in keys)
+        return now >= self._next_summary_s or any(map(self._is_gathered, keys))
 
     def note_dependencies(self, keys: Sequence[int], now: float) -> None:
         """Record that dependents in this node's partitions wait for these tasks."""
@@ -79,8 +81,7 @@ class Gathering:
         for key in keys:
             awaited.pop(key, None)
             awaited[key] = now + AWAITED_S
-            if key in self.outcomes:
-                self.due_s = now
+            self.is_hurried |= self._is_gathered(key)
             if handler := self._handler_of(key):
                 self._learn(handler, now)
         while awaited and (awaited[oldest := next(iter(awaited))] < now or len(awaited) > AWAITED_MAX):
@@ -116,10 +117,6 @@ class Gathering:
             if record.task.key in self._awaited_until:
                 self._learn(record.task.handler, now)
 
-    def remembers(self, keys: Sequence[int]) -> bool:
-        """Return whether any of these tasks has recently succeeded here. Any thread may call this."""
-        return not (self._recent_handlers.keys().isdisjoint(keys) and self._older_handlers.keys().isdisjoint(keys))
-
     def can_wait(self, record: Record, now: float) -> bool:
         """Return whether a task's success may be gathered. Any thread may call this.
 
@@ -132,20 +129,6 @@ class Gathering:
             and record.terms.guarantee is not Guarantee.AT_MOST_ONCE
             and record.task.key not in self._awaited_until
         )
-
-    def add(self, outcomes: Iterable[Outcome], ended_s: float, now: float) -> None:
-        """Gather successes that ended at `ended_s` or later."""
-        for outcome in outcomes:
-            self.outcomes[outcome.key] = outcome
-            self.are_fresh &= (record := self._record_of(outcome.key)) is not None and _is_fresh(record, now)
-        gather_s = FRESH_GATHER_S if self.are_fresh else GATHER_S
-        self.due_s = ended_s if len(self.outcomes) >= GATHERED_MAX else min(self.due_s, ended_s + gather_s)
-
-    def take(self) -> list[Outcome]:
-        """Remove and return the gathered successes."""
-        taken, self.outcomes = list(self.outcomes.values()), {}
-        self.due_s, self.are_fresh = math.inf, True
-        return taken
 
     def _is_awaited(self, handler: str, at_s: float) -> bool:
         return at_s < self._handlers_awaited_until.get(handler, -math.inf)
@@ -161,6 +144,36 @@ class Gathering:
         if not self._is_awaited(handler, now + HANDLER_AWAITED_S - SHARE_EVERY_S):
             self._handlers_awaited_until[handler] = now + HANDLER_AWAITED_S
             self._learned_handlers.append(handler)
+
+
+class Gathering:
+    """The gathered successes of one executor. `record_of` looks up a task in flight.
+
+    Attributes:
+        outcomes: The gathered successes, by key.
+        due_s: When they must be passed on, or infinity if there are none.
+        are_fresh: Whether all of them were fresh, which means that their handlers are not awaited.
+    """
+
+    def __init__(self, record_of: Callable[[int], Record | None]) -> None:
+        self.outcomes: dict[int, Outcome] = {}
+        self.due_s = math.inf
+        self.are_fresh = True
+        self._record_of = record_of
+
+    def add(self, outcomes: Iterable[Outcome], ended_s: float, now: float) -> None:
+        """Gather successes that ended at `ended_s` or later."""
+        for outcome in outcomes:
+            self.outcomes[outcome.key] = outcome
+            self.are_fresh &= (record := self._record_of(outcome.key)) is not None and _is_fresh(record, now)
+        gather_s = FRESH_GATHER_S if self.are_fresh else GATHER_S
+        self.due_s = ended_s if len(self.outcomes) >= GATHERED_MAX else min(self.due_s, ended_s + gather_s)
+
+    def take(self) -> list[Outcome]:
+        """Remove and return the gathered successes."""
+        taken, self.outcomes = list(self.outcomes.values()), {}
+        self.due_s, self.are_fresh = math.inf, True
+        return taken
 
 
 def _is_fresh(record: Record, now: float) -> bool:

@@ -143,6 +143,29 @@ class FlowInbox:
         return items
 
 
+class WorkerInbox(FlowInbox):
+    """The input for one worker's tasks. The flow thread waits only on the node's inbox, which `wake_thread` wakes."""
+
+    def __init__(self, wake_thread: Callable[[], None]) -> None:
+        super().__init__()
+        self._wake_thread = wake_thread
+        self.has_input = False
+
+    def put(self, event: Item) -> None:
+        super().put(event)
+        self.wake()
+
+    def wake(self) -> None:
+        if not self.has_input:
+            self.has_input = True
+            self._wake_thread()
+
+    def take(self, wait_s: float = 0.0) -> list[Item]:
+        self.has_input = False  # first, so that no later item goes unnoticed
+        items = [self._items.get_nowait() for _ in range(self._items.qsize())]
+        return items + [self._unhurried.popleft() for _ in range(len(self._unhurried))]
+
+
 def successes_of(outcomes: Sequence[Outcome]) -> list[int]:
     """Return the keys of the outcomes if all of them are successful runs, and otherwise none."""
     are_successes = all(each.status is Status.DONE and each.checked is None for each in outcomes)

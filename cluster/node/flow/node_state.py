@@ -15,7 +15,7 @@ from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dispatch.instructions import AssignmentId
 from quorate.cluster.node.handlers.labels import ClusterLabels
 from quorate.cluster.node.interfaces import AnyExecutor, Links, SessionLedger
-from quorate.cluster.node.lifecycle.live_task import State
+from quorate.cluster.node.lifecycle.live_task import Record, State
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.limits.limit_commands import Kind
@@ -46,11 +46,11 @@ WAITING_STATES = {
 
 
 class FlowContext(Protocol):
-    """The parts that a flow thread works with: that of the node itself, or that of a worker's agent.
+    """The parts with which tasks are run in one executor: the node's own, or a worker's.
 
     Attributes:
         ledger: The ledger, under the session that claims the tasks.
-        links: Carries the messages about loans.
+        links: Carries the messages to other nodes.
         has_worker: Returns whether a connected worker of this node has a handler.
         directory: Returns the handlers of all other nodes and workers.
         limits: The limits and rules that operators have set.
@@ -65,13 +65,15 @@ class FlowContext(Protocol):
 
     settings: NodeSettings
     timings: Timings
-    links: Links
     limits: LimitsInForce
     labels: ClusterLabels
     others: OtherNodes
     cancels: CancelsTable
     orders: OrderTable
     permits: PermitsTable
+
+    @property
+    def links(self) -> Links: ...
 
     @property
     def has_worker(self) -> Callable[[str], bool]: ...
@@ -105,26 +107,56 @@ class NodeContext(FlowContext, Protocol):
     def why_not_ready(self) -> Callable[[], str]: ...
 
 
+class AllInFlight:
+    """The tasks in flight in all executors of a node. Any thread may look them up.
+
+    Attributes:
+        lives: One for each executor. Replaced as a whole.
+        predecessors: See `NodeState.predecessors`.
+    """
+
+    def __init__(self) -> None:
+        self.lives: Sequence[TaskLife] = ()
+        self.predecessors: dict[int, int] = {}
+
+    def __contains__(self, key: object) -> bool:
+        return any(key in life for life in self.lives)
+
+    def record(self, key: int) -> Record | None:
+        return next((life.record(key) for life in self.lives if key in life), None)
+
+    def state(self, key: int) -> State | None:
+        return next((life.state(key) for life in self.lives if key in life), None)
+
+
 class LiveNodeState:
-    """The node's state as the flow thread sees it. That thread sets `is_drained` and `is_connected`.
+    """The node's state, as it applies to one executor. The flow thread sets `is_drained` and `is_connected`.
 
     Attributes:
         checked_at: By key, since when each task has waited for a worker slot after its check.
         lost: Returns the dependencies that will never finish or be retried.
     """
 
-    def __init__(self, context: FlowContext, life: TaskLife, permits: TaskPermits, terms: HandlerTerms) -> None:
+    def __init__(
+        self,
+        context: FlowContext,
+        life: TaskLife,
+        all_in_flight: AllInFlight,
+        permits: TaskPermits,
+        terms: HandlerTerms,
+    ) -> None:
         self._context = context
-        self._handlers = context.executor.handlers
+        self.handlers = context.executor.handlers
         self._terms = terms
-        self.in_flight = life
+        self._life = life
+        self.in_flight = all_in_flight
         self.orders = context.orders
         self.permits = permits
         self.in_flight_bytes: Mapping[str, int] = life.in_flight_bytes
         self.address = context.settings.listen
         self.name = context.settings.name
         self.is_drained = self.is_connected = False
-        self.predecessors: dict[int, int] = {}
+        self.predecessors = all_in_flight.predecessors
         self.checked_at: dict[int, float] = {}
         self.lost: Callable[[], Mapping[int, str]] = dict
 
@@ -135,12 +167,16 @@ class LiveNodeState:
 
     def keys_from(self, assignment_id: AssignmentId) -> list[int]:
         """Return the keys in flight that came from one partition assignment or one loan from another node."""
-        records = self.in_flight.records(self.in_flight.keys())
+        records = (record for life in self.in_flight.lives for record in life.records(life.keys()))
         return [record.task.key for record in records if record.origin.assignment_id == assignment_id]
+
+    def in_other_executors(self, keys: Sequence[int]) -> set[int]:
+        others = (life.keys() for life in self.in_flight.lives if life is not self._life)
+        return set[int]().union(*(in_flight & set(keys) for in_flight in others if not in_flight.isdisjoint(keys)))
 
     def batch(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option, if this node has the handler."""
-        declared = self._handlers.get(handler)
+        declared = self.handlers.get(handler)
         return None if declared is None else declared.batch
 
     def borrowers_batch(self, handler: str) -> Batch | None:
@@ -148,7 +184,7 @@ class LiveNodeState:
 
     def limits(self, handler: str) -> Sequence[Limit]:
         """Return the handler's `limits` option, from another node if this one does not have the handler."""
-        if (declared := self._handlers.get(handler)) is not None:
+        if (declared := self.handlers.get(handler)) is not None:
             return declared.limits
         versions = list(self._context.directory().limits.get(handler, ()))
         return (versions[0] or ()) if len(versions) == 1 else ()
@@ -172,17 +208,17 @@ class LiveNodeState:
 
     def waiting_in_flight(self) -> list[Waiting]:
         """Return the tasks in flight that wait for their check or for their probation."""
-        tasks = self.in_flight.in_states(*WAITING_STATES)
+        tasks = self._life.in_states(*WAITING_STATES)
         counts = Counter((task.record.task.handler, WAITING_STATES[task.state]) for task in tasks)
         return [Waiting(handler, reason, count) for (handler, reason), count in counts.items()]
 
     def checked_queues(self) -> list[QueueId]:
         """Return the queue of each task that has passed its check, and waits until the executor has room for it."""
-        return [record.origin.queue for record in filter(None, map(self.in_flight.record, self.checked_at))]
+        return [record.origin.queue for record in filter(None, map(self._life.record, self.checked_at))]
 
     def waiting_parents(self) -> dict[int, QueueId]:
         """Return the queues of the running tasks that wait for other tasks, by key."""
-        records = filter(None, map(self.in_flight.record, self._context.executor.waiting_tasks))
+        records = filter(None, map(self._life.record, self._context.executor.waiting_tasks))
         return {record.task.key: record.origin.queue for record in records}
 
     def peers(self) -> Collection[str]:
@@ -211,7 +247,7 @@ class LiveNodeState:
         parameters. If some version does not accept the tasks' arguments, `queue.call` describes those arguments. The
         tasks are then left to a node whose version accepts them, and run here if there is no such node.
         """
-        declared = self._handlers.get(queue.handler)
+        declared = self.handlers.get(queue.handler)
         if declared is None:
             return False
         # `misfit` returns why the arguments do not match the parameters, or None if they match.
@@ -227,7 +263,7 @@ class LiveNodeState:
         if queue.handler not in rules.renames or queue.handler in rules.paused:
             return None
         directory = self._context.directory()
-        rename = rules.new_name(queue.handler, lambda name: name in self._handlers or directory.has(name))
+        rename = rules.new_name(queue.handler, lambda name: name in self.handlers or directory.has(name))
         return None if rename is None else (rename, self._context.labels.lane_for(rename.new, queue.kind).value)
 
     def cancellations(self) -> int:

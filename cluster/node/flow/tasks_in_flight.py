@@ -1,4 +1,4 @@
-"""Tracks the tasks that were dispatched to this node, until each has finished or is given back to its queue.
+"""Tracks the tasks that were dispatched to one executor, until each has finished or is given back to its queue.
 
 `TaskLife` decides each task's steps, and `LifeDriver` makes its calls to the ledger and Kafka. `TasksInFlight` passes
 dispatched records and cancellations to them, and offers the tasks that may start to the executor.
@@ -20,9 +20,9 @@ from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.kafka.writing.reliable_store import ReliableStore
 from quorate.cluster.node.cancels.cancel_reporter import CancelReporter
 from quorate.cluster.node.dispatch.instructions import AssignmentId
-from quorate.cluster.node.flow.gathering import GATHERED_MAX, Gathering
+from quorate.cluster.node.flow.gathering import GATHERED_MAX, Gathering, Waits
 from quorate.cluster.node.flow.inbox import FlowInbox, successes_of
-from quorate.cluster.node.flow.node_state import FlowContext, LiveNodeState
+from quorate.cluster.node.flow.node_state import AllInFlight, FlowContext, LiveNodeState
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.events import (
     CancelsChanged,
@@ -60,7 +60,7 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the state machine to the executor, the ledger and Kafka.
 
-    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin`, `keys`, `has_seen` and `can_wait`.
+    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin`, `keys` and `can_wait`.
 
     Attributes:
         life: The state machine.
@@ -73,7 +73,13 @@ class TasksInFlight:
     """
 
     def __init__(
-        self, context: FlowContext, producer: TaskProducer, inbox: FlowInbox, history_buffer: HistoryBuffer
+        self,
+        context: FlowContext,
+        producer: TaskProducer,
+        inbox: FlowInbox,
+        history_buffer: HistoryBuffer,
+        all_in_flight: AllInFlight,
+        waits: Waits,
     ) -> None:
         settings, ledger, executor, wake = context.settings, context.ledger, context.executor, inbox.wake
         self._executor = executor
@@ -81,7 +87,7 @@ class TasksInFlight:
         permits = TaskPermits(Account(context.permits))
         terms = HandlerTerms(executor.handlers, Guarantee(settings.guarantee))
         self.life = TaskLife(permits, context.timings)
-        self.state = LiveNodeState(context, self.life, permits, terms)
+        self.state = LiveNodeState(context, self.life, all_in_flight, permits, terms)
         self.is_stopping = False
         self.classifier = RecordClassifier(terms, ledger, context.limits.rules)
         retry_planner = RetryPlanner(
@@ -102,6 +108,7 @@ class TasksInFlight:
         self.adopt_interrupted = self._cancels.adopt_interrupted
         self.settled = self._driver.settled
         self.gathering = Gathering(self.life.record)
+        self._waits = waits
         self.needs_slots = True
         self._pending: list[Task] = []  # tasks for which the executor has no capacity yet
         self._is_executor_full = False
@@ -144,10 +151,6 @@ class TasksInFlight:
     def keys(self, count: int) -> list[int]:
         """Return up to `count` keys in flight, the oldest first."""
         return list(islice(tuple(self.life.keys()), count))  # the copy is atomic
-
-    def has_seen(self, keys: Sequence[int]) -> bool:
-        """Return whether any of these tasks is in flight here, or has recently succeeded here."""
-        return not self.life.keys().isdisjoint(keys) or self.gathering.remembers(keys)
 
     def adopt(self, run: RunAdopted, now: float) -> None:
         self._driver.handle(run, now)
@@ -205,14 +208,14 @@ class TasksInFlight:
     def _gathers(self, keys: Sequence[int], now: float) -> bool:
         """Note these successes, and return whether to gather them."""
         if len(keys) < GATHERED_MAX:
-            self.gathering.succeeded(filter(None, map(self.life.record, keys)), now)
+            self._waits.succeeded(filter(None, map(self.life.record, keys)), now)
         return self._can_gather(keys, now)
 
     def _can_gather(self, keys: Sequence[int], now: float) -> bool:
         """Return whether nothing is waiting for these successes: no caller, successor or cancellation."""
         return 0 < len(keys) < GATHERED_MAX and all(
             (record := self.life.record(key)) is not None
-            and self.gathering.can_wait(record, now)
+            and self._waits.can_wait(record, now)
             and not self._cancels.is_cancelled(key)
             for key in keys
         )
@@ -374,7 +377,8 @@ class TasksInFlight:
             if predecessor is None or self._ledger.executed([predecessor])[0]:
                 ready.append(task)
             else:
-                (self._pending if self.life.state(predecessor) is State.MARKING else returned).append(task)
+                is_marking = self.state.in_flight.state(predecessor) is State.MARKING
+                (self._pending if is_marking else returned).append(task)
         return ready
 
     def _delay_checked_tasks(

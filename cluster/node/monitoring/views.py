@@ -92,7 +92,7 @@ class NodeViews:
         self.workers = WorkerViews(context, sites.workers)
         self._context = context
         self._sites = sites
-        self._flow = sites.own.flow
+        self._flow = sites.flow
         self._routes = routes
         self._counted = counted
         self._drain = drain

@@ -1,4 +1,4 @@
-"""Describes the cluster's workers, from this node's agents, the statuses of the other nodes and the ledger."""
+"""Describes the cluster's workers, from this node's connections, the statuses of the other nodes and the ledger."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class WorkerViews:
     def hosted(self) -> list[WorkerView]:
         """List the workers that are connected to this node."""
         name = self._context.settings.name
-        return [self._view(name, worker) for worker in news_of(self._workers.agents)]
+        return [self._view(name, worker) for worker in news_of(self._workers.connected)]
 
     def of_cluster(self) -> list[WorkerView]:
         """List every worker that has an open session, by name."""

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 
-from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.executor_flow import ExecutorFlow
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.limits.drains import drained_nodes
 from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
@@ -32,7 +32,7 @@ class Drain:
         keeper: Acquires and hands over this node's partitions.
     """
 
-    def __init__(self, context: NodeContext, flow: FlowThread, keeper: PartitionKeeper) -> None:
+    def __init__(self, context: NodeContext, flow: ExecutorFlow, keeper: PartitionKeeper) -> None:
         self._context = context
         self._flow = flow
         self._keeper = keeper
@@ -43,7 +43,7 @@ class Drain:
         """The progress of the drain. It is done when no handover of a partition is pending and no task is in flight."""
         if not self._is_drained:
             return DrainState.NONE
-        is_done = self._keeper.has_drained and not self._flow.keys_in_flight(1)
+        is_done = self._keeper.has_drained and not len(self._flow.tasks)
         return DrainState.DONE if is_done else DrainState.UNDER_WAY
 
     def apply(self) -> None:

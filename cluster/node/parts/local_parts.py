@@ -24,7 +24,6 @@ from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.alias_repair import AliasRepair
 from quorate.cluster.node.submitting.aliases import AliasTable
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
-from quorate.cluster.node.workers.loan_router import LoanRouter
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import GATHER_GAP_S, Timings
 from quorate.cluster.watched_thread import Failed
@@ -116,11 +115,10 @@ class LocalParts:
         self.others = OtherNodes(self.ledger, self.catalog)
         self.directory = self.others.directory
         self.broadcasts = BroadcastRelay(self.ledger, failed)
-        self.router = LoanRouter(settings.listen, self.ledger, self.inbox)
-        self.alias_repair = AliasRepair(self.ledger, self.aliases, self.router, failed)
-        self.links: Links = self.router
-        self.has_worker = self.router.has_worker
+        self.alias_repair = AliasRepair(self.ledger, self.aliases, self.inbox, failed)
+        self.links: Links = self.ledger
         self.workers = HostedWorkers(self, self.catalog)
+        self.has_worker = self.workers.has_handler
 
     def is_voter(self) -> bool:
         return self.settings.listen in self.ledger.members()

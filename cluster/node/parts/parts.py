@@ -50,6 +50,45 @@ class Start(Enum):
     SEPARATELY = auto()  # with arguments, or by a chore when it has work
 
 
+class BackgroundParts:
+    """Constructs the parts that do periodic background work."""
+
+    def __init__(self, local: LocalParts, kafka: KafkaParts, running: RunningParts, api: ApiParts) -> None:
+        settings, ledger, executor, limits = local.settings, local.ledger, local.executor, local.limits
+        components, watch, is_confirmed = api.components, kafka.watch, kafka.ownership.gate.is_confirmed
+        settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
+            settings.kafka_access,
+            dead_topic(settings.prefix),
+            outcome_of=lambda key: ledger.outcome(key) or "",
+            is_settled=running.results.is_settled,
+            watch=watch,
+        )
+        self.lost_dependencies = LostDependencies(local, running.flow, running.results, kafka.audit)
+        watch.on_replaced.append(self.lost_dependencies.topics_replaced)
+        self.topic_chores = TopicChores(local, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies)
+        # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
+        self.limit_shares = SharedTotals(limits.own, ledger, executor, running.flow.own, failed=local.failed)
+        self.purged_delays = PurgedDelays(local, api.delay_lookup, components.delayed, components.history)
+        self.delay_indexer = DelayIndexer(api.delay_lookup, local.failed)
+        chores = (
+            self.limit_shares.start_if_needed,
+            lambda: api.scheduler.start_if_needed() if is_confirmed.is_set() else None,
+            running.drain.apply,
+            components.doubts.watch,
+            api.delay_lookup.close_if_idle,
+            components.runs.sample,
+            components.history.store,
+            lambda: local.handlers.set_disabled(limits.state().paused_names(Kind.SOURCE)),
+            # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
+            *(() if settings.workers_listen else [LastWill(settings, ledger, executor).renew]),
+            VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
+            OrderKeeper(ledger, local.orders).propose,  # cleans up the table of ordered tasks
+            lambda: self.purged_delays.start_if_needed() if is_confirmed.is_set() else None,
+            lambda: self.delay_indexer.start_if_needed(components.backlog.delayed) if local.is_voter() else None,
+        )
+        self.housekeeping = Housekeeping(local, running.flow, api, self.topic_chores, chores)
+
+
 class Parts:
     """The parts that need Kafka. The argument `local` holds the parts that the node has already built without Kafka.
 
@@ -118,7 +157,7 @@ class Parts:
             return
         # The key ceiling is raised next. A node that sees the new one before this announcement skips keys needlessly.
         self._background.housekeeping.announce_resumed()
-        self._running.flow.lose_ledger(loss)
+        self._running.flow.own.tasks.life.lose_ledger(loss)
         self._background.lost_dependencies.lose_ledger(loss.below)
         self._kafka.audit.audit_before_reading()
         self._start(Start.CAUGHT_UP)
@@ -141,7 +180,7 @@ class Parts:
 
     def stop_dispatching(self) -> None:
         """Stop the parts that use the executor, offer it no more tasks, and send the workers to other nodes."""
-        self._running.flow.stop_running()
+        self._running.flow.own.stop_running()
         self._workers.stop()
         for service in reversed(self._dispatch_services):
             service.stop()
@@ -167,42 +206,3 @@ class Parts:
     def stop_producers(self) -> None:
         """Stop the producers. Unlike the other parts, they run from construction, even if `start` is never called."""
         self._kafka.stop_producers()
-
-
-class BackgroundParts:
-    """Constructs the parts that do periodic background work."""
-
-    def __init__(self, local: LocalParts, kafka: KafkaParts, running: RunningParts, api: ApiParts) -> None:
-        settings, ledger, executor, limits = local.settings, local.ledger, local.executor, local.limits
-        components, watch, is_confirmed = api.components, kafka.watch, kafka.ownership.gate.is_confirmed
-        settled = SettledRecords(  # deletes old dead-letter records that were retried or discarded
-            settings.kafka_access,
-            dead_topic(settings.prefix),
-            outcome_of=lambda key: ledger.outcome(key) or "",
-            is_settled=running.results.is_settled,
-            watch=watch,
-        )
-        self.lost_dependencies = LostDependencies(local, running.flow, running.results, kafka.audit)
-        watch.on_replaced.append(self.lost_dependencies.topics_replaced)
-        self.topic_chores = TopicChores(local, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies)
-        # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
-        self.limit_shares = SharedTotals(limits.own, ledger, executor, running.flow, failed=local.failed)
-        self.purged_delays = PurgedDelays(local, api.delay_lookup, components.delayed, components.history)
-        self.delay_indexer = DelayIndexer(api.delay_lookup, local.failed)
-        chores = (
-            self.limit_shares.start_if_needed,
-            lambda: api.scheduler.start_if_needed() if is_confirmed.is_set() else None,
-            running.drain.apply,
-            components.doubts.watch,
-            api.delay_lookup.close_if_idle,
-            components.runs.sample,
-            components.history.store,
-            lambda: local.handlers.set_disabled(limits.state().paused_names(Kind.SOURCE)),
-            # Reports this process's death promptly. Remote workers would outlive it, so their leases must expire.
-            *(() if settings.workers_listen else [LastWill(settings, ledger, executor).renew]),
-            VoteKeeper(ledger, settings.replace_after_s).update,  # replaces long-absent Raft voters
-            OrderKeeper(ledger, local.orders).propose,  # cleans up the table of ordered tasks
-            lambda: self.purged_delays.start_if_needed() if is_confirmed.is_set() else None,
-            lambda: self.delay_indexer.start_if_needed(components.backlog.delayed) if local.is_voter() else None,
-        )
-        self.housekeeping = Housekeeping(local, running.flow, api, self.topic_chores, chores)

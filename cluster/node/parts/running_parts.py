@@ -19,7 +19,7 @@ from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
 from quorate.cluster.node.parts.kafka_parts import KafkaParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.results.result_reader import ResultReader
-from quorate.cluster.node.workers.agent import Host
+from quorate.cluster.node.workers.connected_worker import Host
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.consensus import ConsensusError, KeyService
 
@@ -61,23 +61,23 @@ class RunningParts:
             is_replaced=self.is_replaced,
         )
         self.partition_keeper = PartitionKeeper(local, local.partitions, self.scanner, [self.delayer])
-        self.drain = Drain(local, self.flow, self.partition_keeper)
+        self.drain = Drain(local, self.flow.own, self.partition_keeper)
         self._local, self._producer = local, kafka.producers.durable
 
     def start_flow(self) -> None:
-        """Start the flow thread, and have it and the workers' agents told of the changes that they wait for."""
+        """Start the flow thread, and have it and the workers' flows told of the changes that they wait for."""
         local, workers = self._local, self._local.workers
         local.limits.on_change = _both(local.inbox.wake, workers.rules_changed)
         local.cancels.on_change = _both(local.inbox.wake, workers.cancels_changed)
-        local.permits.on_change = _both(self.flow.permits_changed, workers.permits_changed)
+        local.permits.on_change = _both(self.flow.own.permits_changed, workers.permits_changed)
         local.catalog.table.on_change = _both(local.limits.has_changed.set, workers.wake)  # updates the directory too
-        local.ledger.on_message = local.router.receive
+        local.ledger.on_message = self.flow.receive
         self.flow.start(self.delayer, self.partition_keeper)
 
     def accept_workers(self, loss: LedgerLoss) -> None:
         local = self._local
-        shared = local, local.router, local.reports, local.workers.totals
-        local.workers.open(Host(*shared, self.scanner, self._producer, self.partition_keeper, loss))
+        shared = local, self.flow, local.inbox, local.reports, local.workers.totals
+        local.workers.open(Host(*shared, self._producer, self.partition_keeper, loss))
 
 
 def _both(first: Callable[[], None], second: Callable[[], None]) -> Callable[[], None]:

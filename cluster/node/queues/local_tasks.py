@@ -37,7 +37,7 @@ class LocalTasks:
 
     def __init__(self, sites: Sites) -> None:
         self._sites = sites
-        self._flow = sites.own.flow
+        self._flow = sites.flow
 
     def reply(self, query: Query | Why) -> Reply:
         """Return this node's part of the answer. An empty `query.handler` matches every handler."""
@@ -76,10 +76,10 @@ class LocalTasks:
         """Describe the matching tasks that are running here. Large arguments are left out."""
         now_ms = wall_clock_ms()
         for (name, flow, _), task in self._sites.longest(RUNNING_MAX):
-            origin = flow.origin(task.key)
+            origin = flow.tasks.origin(task.key)
             if origin is None or not query.matches(origin.queue.handler, origin.queue.tenant):
                 continue
-            if (envelope := flow.envelope(task.key)) is not None:
+            if (envelope := flow.tasks.envelope(task.key)) is not None:
                 view = query.view(task.key, envelope, origin.queue.priority)
                 arguments = view.arguments if len(envelope.arguments) <= ARGUMENTS_BYTES_MAX else None
                 started_ms = now_ms - int(1000 * task.running_s)

@@ -144,7 +144,7 @@ class TaskInspector:
 
         for key in missing(TaskState.RUNNING):
             flow = self._sites.of(key).flow
-            if (envelope := flow.envelope(key)) and (origin := flow.origin(key)):
+            if (envelope := flow.tasks.envelope(key)) and (origin := flow.tasks.origin(key)):
                 found[key] = describe(envelope, origin.queue.priority)
         with suppress(Unavailable):
             found |= self._describe_dead(missing(TaskState.DEAD), deadline)
@@ -175,7 +175,7 @@ class TaskInspector:
         """Add the facts from an unfinished task's record, which is either in this node's memory or in Kafka."""
         status = facts.status
         _, flow, executor = self._sites.of(status.key)
-        envelope, origin = flow.envelope(status.key), flow.origin(status.key)
+        envelope, origin = flow.tasks.envelope(status.key), flow.tasks.origin(status.key)
         if envelope is None or origin is None:  # the task is not dispatched to this node
             return self._with_record_from_kafka(facts, deadline) if status.state in NOT_RUNNING else facts
         facts = self._with_backlog(facts, origin.queue, envelope)

@@ -159,7 +159,7 @@ class NodeTasks:
         """Count the states of those tasks that are claimed or in flight."""
         cache = _RequestCache(self._context)
         claims = self._context.ledger.claims_among(keys)
-        in_flight = cache.on_other_nodes.keys() | self._sites.own.flow.keys_in_flight(IN_FLIGHT_MAX)
+        in_flight = cache.on_other_nodes.keys() | self._sites.own.flow.tasks.keys(IN_FLIGHT_MAX)
         unclaimed = in_flight.intersection(keys) - {claim.key for claim in claims}
         states = Counter({TaskState.RUNNING: len(unclaimed)})
         for (state, session), count in Counter(map(attrgetter("state", "session"), claims)).items():
@@ -176,7 +176,7 @@ class NodeTasks:
         return self._waiters.unfinished(keys)
 
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
-        self._sites.own.flow.note_waiter(keys)
+        self._sites.flow.note_waiter(keys)
         self._waiters.add(keys, timeout_s, callback)
 
     def output(self, key: int) -> OutputView | None:
@@ -195,7 +195,9 @@ class NodeTasks:
     def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         """Return an unfinished task's status as far as it is known without looking at its claim."""
         report = self._reports.progress(key)  # a task on a worker has a claim, which says where it runs
-        if self._sites.own.flow.is_running(key) or (report is not None and self._sites.of(key) is not self._sites.own):
+        if self._sites.own.flow.tasks.is_task_running(key) or (
+            report is not None and self._sites.of(key) is not self._sites.own
+        ):
             progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
             return TaskStatus(key=key, state=TaskState.RUNNING, node=self._context.settings.name, progress=progress)
         if key in cache.on_other_nodes:

@@ -79,7 +79,7 @@ class LostDependencies:
         self._context.ledger.barrier(timeout_s=CATCH_UP_S)
 
     def _running(self) -> BitMap64:
-        keys = BitMap64(self._flow.keys_in_flight(IN_FLIGHT_MAX))
+        keys = BitMap64(self._flow.own.tasks.keys(IN_FLIGHT_MAX))
         for news in self._context.others.news():
             keys.update(news.in_flight)
         return keys

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 
 from quorate.cluster.values.workers.protocol import ToWorker, encode_frames
 
-MESSAGES_MAX = 100_000  # the tasks among them are bounded by the agent's limit on the records in flight
+MESSAGES_MAX = 100_000  # the tasks among them are bounded by the limit on the records in flight
 
 
 class Connection:

@@ -1,4 +1,4 @@
-"""A worker's executor, as its agent sees it: calls become messages, and the worker's reports become callbacks.
+"""A worker's executor, as its node sees it: calls become messages, and the worker's reports become callbacks.
 
 `capacity` needs no message. The worker reports its executor's snapshot and describes its handlers, and the proxy runs
 the executor's own calculation on them.
@@ -18,10 +18,10 @@ from itertools import count
 from typing import Protocol
 
 from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.node.flow.adoption import Ticket, seal_ticket
 from quorate.cluster.node.flow.inbox import Acknowledgments, FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.lifecycle.task_life import TaskLife
-from quorate.cluster.node.workers.adoption import Ticket, seal_ticket
 from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.protocol import Description, HandlerKind, Report, Room, ToWorker
 from quorate.executor import (
@@ -76,7 +76,7 @@ class ExecutorProxy:
         reports: Receives the progress and the output.
 
     Attributes:
-        life: The agent's tasks in flight. Set it before any other use.
+        life: The worker's tasks in flight. Set it before any other use.
     """
 
     life: TaskLife

@@ -1,13 +1,13 @@
-"""Attaches workers to this node, renews their leases, and ends their agents.
+"""Attaches workers to this node, renews their leases, and ends the work for those that have left.
 
 A worker attaches in four steps, which the thread of its connection takes:
 
 1. Store its manifest in the ledger, unless a worker with the same code has done so.
 2. Attach it in the ledger. That renews or opens its session, and fences its previous host.
-3. Release the claims whose tasks never reached it (`adoption.py`).
-4. Start its agent, which adopts its runs.
+3. Release the claims whose tasks never reached it (`flow/adoption.py`).
+4. Pass it to the flow thread, which adopts its runs.
 
-The thread `workers` runs while there are agents. One command renews the leases of all that have asked for it.
+The thread `workers` runs while there are workers. One command renews the leases of all that have asked for it.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any
 
+from quorate.cluster.node.flow.adoption import plan_adoption
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.ledger_calls import CALL_KEYS_MAX
 from quorate.cluster.node.limits.limit_commands import Kind
 from quorate.cluster.node.members import workers_table
 from quorate.cluster.node.members.worker_catalog import WorkerCatalog
-from quorate.cluster.node.workers.adoption import plan_adoption
-from quorate.cluster.node.workers.agent import Agent, Attachment, Host
+from quorate.cluster.node.workers.connected_worker import Attachment, ConnectedWorker, Host
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.worker_load import WorkerTotals
 from quorate.cluster.values.errors import Unavailable
@@ -49,15 +49,15 @@ _log = logging.getLogger(__name__)
 
 
 class HostedWorkers:
-    """The agents of this node. Thread-safe.
+    """The workers of this node. Thread-safe.
 
     Attributes:
-        agents: In the order in which they have attached. Replaced as a whole.
+        connected: In the order in which they have attached. Replaced as a whole.
         totals: The runs of all workers so far.
     """
 
     def __init__(self, context: NodeContext, catalog: WorkerCatalog) -> None:
-        self.agents: Sequence[Agent] = ()
+        self.connected: Sequence[ConnectedWorker] = ()
         self.totals = WorkerTotals()
         self.catalog = catalog
         self._context = context
@@ -81,32 +81,36 @@ class HostedWorkers:
     def stop(self) -> None:
         """Send the workers to other nodes, without waiting for their tasks."""
         with self._lock:
-            self._why_closed, agents = STOPPING, self.agents
-        for agent in agents:
-            agent.disconnect(STOPPING)
+            self._why_closed, workers = STOPPING, self.connected
+        for worker in workers:
+            worker.disconnect(STOPPING)
         deadline = time.monotonic() + LAST_MARKS_S
-        for agent in agents:
-            agent.flow.await_outcomes(deadline - time.monotonic())
+        for worker in workers:
+            worker.flow.await_outcomes(deadline - time.monotonic())
         self._thread.stopping.set()
         self.wake()
         self._thread.stop()
-        self._end(self.agents, STOPPING)
+        self._end(self.connected, STOPPING)
+
+    def has_handler(self, handler: str) -> bool:
+        """Return whether a worker that takes tasks has this handler."""
+        return any(handler in worker.handlers and worker.is_taking for worker in self.connected)
 
     def rules_changed(self) -> None:
         self.wake()
-        for agent in self.agents:
-            agent.inbox.wake()
+        for worker in self.connected:
+            worker.inbox.wake()
 
     def cancels_changed(self) -> None:
-        """Wake the agents for a new cancellation, but not for the acknowledgments of each other."""
+        """Wake the workers for a new cancellation, but not for the acknowledgments of each other."""
         if (number := self._context.cancels.state.number) != self._cancellations:
             self._cancellations = number
-            for agent in self.agents:
-                agent.inbox.wake()
+            for worker in self.connected:
+                worker.inbox.wake()
 
     def permits_changed(self) -> None:
-        for agent in self.agents:
-            agent.flow.permits_changed()
+        for worker in self.connected:
+            worker.flow.permits_changed()
 
     # Attaching.
 
@@ -119,8 +123,10 @@ class HostedWorkers:
             raise Unavailable("the node cannot reach a quorum")
         return host
 
-    def attach(self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held], to: Connection) -> Agent:
-        """Start the agent of a worker. Raises `Unavailable`, and `HandlerError` to reject the worker."""
+    def attach(
+        self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held], to: Connection
+    ) -> ConnectedWorker:
+        """Start to run tasks on a worker. Raises `Unavailable`, and `HandlerError` to reject the worker."""
         host = self.require_open()
         for handler in manifest.handlers.values():
             handler.promises(default=Guarantee(self._context.settings.guarantee))
@@ -132,15 +138,15 @@ class HostedWorkers:
         with self._lock:
             if self._why_closed:
                 raise Unavailable(self._why_closed)
-            agent = Agent(host, attachment, to)
-            self._apply_disabled([agent])
-            agent.start()
-            self.agents = [*self.agents, agent]
+            worker = ConnectedWorker(host, attachment, to)
+            self._apply_disabled([worker])
+            worker.start()
+            self.connected = [*self.connected, worker]
         self._thread.start()
         self._context.limits.has_changed.set()  # sends the node's status
         values = hello.name, attachment.ledger.session, len(manifest.handlers), len(attachment.runs)
         _log.info("worker_attached worker=%s session=%d handlers=%d tasks=%d", *values)
-        return agent
+        return worker
 
     def _attach_in_ledger(self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held]) -> Attachment:
         ledger, table = self._context.ledger, self.catalog.table
@@ -162,81 +168,88 @@ class HostedWorkers:
     # The thread `workers`.
 
     def _run(self) -> None:
-        while self.agents and not self._thread.stopping.is_set():
+        while self.connected and not self._thread.stopping.is_set():
             self._has_changed.clear()
             self._has_changed.wait(self._turn(time.monotonic()))
 
     def _turn(self, now: float) -> float:
-        """Update the agents and renew their leases. Return the seconds until the next renewal."""
+        """Update the workers and renew their leases. Return the seconds until the next renewal."""
         self._end_finished()
-        self._apply_disabled(self.agents)
-        for agent in self.agents:
-            agent.follow_cluster()
+        self._apply_disabled(self.connected)
+        for worker in self.connected:
+            worker.follow_cluster()
         if now >= self._renew_at:
             self._renew_at = now + self._context.timings.lease_s / BEATS_PER_LEASE
             self._renew()
         return self._renew_at - now
 
-    def _apply_disabled(self, agents: Sequence[Agent]) -> None:
+    def _apply_disabled(self, workers: Sequence[ConnectedWorker]) -> None:
         disabled = self._context.limits.table.state.paused_names(Kind.SOURCE)
-        for agent in agents:
-            agent.flow.is_drained = bool(disabled) and self.catalog.source_name(agent.manifest) in disabled
+        for worker in workers:
+            worker.flow.is_drained = bool(disabled) and self.catalog.source_name(worker.manifest) in disabled
 
     def _renew(self) -> None:
-        beats = [(agent, beat) for agent in self.agents if (beat := agent.take_beat()) is not None]
+        beats = [(worker, beat) for worker in self.connected if (beat := worker.take_beat()) is not None]
         if beats:
-            command = workers_table.renew([agent.registration[:2] for agent, _ in beats])
+            command = workers_table.renew([worker.registration[:2] for worker, _ in beats])
             self._context.ledger.command_future(command, timeout_s=COMMAND_S).add_done_callback(
                 partial(_renewed, beats)
             )
 
     def _end_finished(self) -> None:
-        agents, table = self.agents, self.catalog.table  # read first, so that the ledger knows each of their sessions
+        workers, table = (
+            self.connected,
+            self.catalog.table,
+        )  # read first, so that the ledger knows each of their sessions
         sessions = {each.number for each in self._context.ledger.sessions() if each.open}
-        self._end([agent for agent in agents if agent.is_broken], "its agent has failed")
-        self._end([agent for agent in agents if agent.registration.session not in sessions], "its session has ended")
-        self._end([agent for agent in agents if not table.is_current(*agent.registration[:2])], "it has moved")
+        self._end([worker for worker in workers if worker.is_broken], "an internal error has occurred")
+        self._end(
+            [worker for worker in workers if worker.registration.session not in sessions],
+            "its session has ended",
+            may_be_running=False,
+        )
+        self._end([worker for worker in workers if not table.is_current(*worker.registration[:2])], "it has moved")
 
-    def _end(self, agents: Sequence[Agent], why: str) -> None:
-        for agent in (each for each in agents if each in self.agents):
-            agent.stop(why)
+    def _end(self, workers: Sequence[ConnectedWorker], why: str, *, may_be_running: bool = True) -> None:
+        for worker in (each for each in workers if each in self.connected):
+            worker.stop(why, may_be_running=may_be_running)
             with self._lock:
-                self.agents = [each for each in self.agents if each is not agent]
-                self._ended_histories.append((agent.name, agent.history))
+                self.connected = [each for each in self.connected if each is not worker]
+                self._ended_histories.append((worker.name, worker.history))
                 for name, counts in self._ended_counts.items():
-                    counts.update(_COUNTS[name](agent))
-            _log.info("worker_detached worker=%s session=%d why=%s", agent.name, agent.registration.session, why)
+                    counts.update(_COUNTS[name](worker))
+            _log.info("worker_detached worker=%s session=%d why=%s", worker.name, worker.registration.session, why)
 
     # What the node adds to its own figures.
 
     def counts(self, name: str) -> Counter[str]:
-        """Return the sum of the `counters`, the `retried` or the `died` of all agents so far."""
+        """Return the sum of the `counters`, the `retried` or the `died` of all workers so far."""
         with self._lock:
             total = self._ended_counts[name].copy()
-            for agent in self.agents:
-                total.update(_COUNTS[name](agent))
+            for worker in self.connected:
+                total.update(_COUNTS[name](worker))
         return total
 
     def labels(self) -> list[Label]:
-        return [label for agent in self.agents for label in agent.load.labels.values()]
+        return [label for worker in self.connected for label in worker.load.labels.values()]
 
     def take_histories(self) -> list[tuple[str, HistoryBuffer]]:
-        """Return each worker's name and finished runs. Those of an agent that has ended are returned once."""
+        """Return each worker's name and finished runs. Those of a worker that has ended are returned once."""
         with self._lock:
             ended, self._ended_histories = self._ended_histories, []
-            return [*ended, *((agent.name, agent.history) for agent in self.agents)]
+            return [*ended, *((worker.name, worker.history) for worker in self.connected)]
 
 
-_COUNTS: Mapping[str, Callable[[Agent], Mapping[str, int]]] = {
-    "counters": lambda agent: agent.flow.counters,
-    "retried": lambda agent: agent.flow.retried(),
-    "died": lambda agent: agent.flow.died(),
+_COUNTS: Mapping[str, Callable[[ConnectedWorker], Mapping[str, int]]] = {
+    "counters": lambda worker: worker.flow.tasks.counters,
+    "retried": lambda worker: worker.flow.tasks.retried(),
+    "died": lambda worker: worker.flow.tasks.died(),
 }
 
 
-def _renewed(beats: Sequence[tuple[Agent, tuple[int, float]]], answer: Future[Any]) -> None:
+def _renewed(beats: Sequence[tuple[ConnectedWorker, tuple[int, float]]], answer: Future[Any]) -> None:
     """Pass on the renewals that the ledger has confirmed. After a failure, the next beats are renewed instead."""
     if not answer.cancelled() and answer.exception() is None:
-        for (agent, beat), is_renewed in zip(beats, answer.result(), strict=True):
+        for (worker, beat), is_renewed in zip(beats, answer.result(), strict=True):
             if is_renewed:
-                agent.renewed(*beat)
+                worker.renewed(*beat)

@@ -1,6 +1,6 @@
 """Answers questions about the tasks on a node and on its workers together.
 
-A *site* is one of them: a flow thread with its executor.
+A *site* is one of them: an executor with its flow.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping
 from heapq import nlargest
 from typing import NamedTuple
 
+from quorate.cluster.node.flow.executor_flow import ExecutorFlow
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.interfaces import AnyExecutor
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
@@ -22,7 +23,7 @@ from quorate.executor.internal_api import RunningTask
 
 class Site(NamedTuple):
     name: str
-    flow: FlowThread
+    flow: ExecutorFlow
     executor: AnyExecutor
 
 
@@ -30,18 +31,20 @@ class Sites:
     """Thread-safe.
 
     Attributes:
+        flow: The flow thread.
         own: The node's own site.
         workers: Its workers.
     """
 
     def __init__(self, name: str, flow: FlowThread, executor: Executor, workers: HostedWorkers) -> None:
-        self.own = Site(name, flow, executor)
+        self.flow = flow
+        self.own = Site(name, flow.own, executor)
         self.workers = workers
         self._executor = executor
 
     def _all(self) -> list[Site]:
-        connected = (agent for agent in self.workers.agents if agent.is_connected)
-        return [self.own, *(Site(agent.name, agent.flow, agent.executor) for agent in connected)]
+        connected = (worker for worker in self.workers.connected if worker.is_connected)
+        return [self.own, *(Site(worker.name, worker.flow, worker.executor) for worker in connected)]
 
     def names(self) -> list[str]:
         return [site.name for site in self._all()]
@@ -50,21 +53,23 @@ class Sites:
         return {*self._executor.handlers, *self.handlers_of_workers()}
 
     def handlers_of_workers(self) -> Collection[str]:
-        manifests = {agent.manifest.digest: agent.handlers for agent in self.workers.agents if agent.is_connected}
+        manifests = {
+            worker.manifest.digest: worker.handlers for worker in self.workers.connected if worker.is_connected
+        }
         return set[str]().union(*manifests.values())
 
     def of(self, key: int, handler: str = "") -> Site:
         """Return the site that has a task in flight, or else one that has its handler, or else the node's own."""
         sites = self._all()
-        found = [site for site in sites if site.flow.origin(key) is not None]
+        found = [site for site in sites if site.flow.tasks.origin(key) is not None]
         return next(iter(found or [site for site in sites if handler in site.executor.handlers]), self.own)
 
     def envelope(self, key: int) -> Envelope | None:
-        return self.of(key).flow.envelope(key)
+        return self.of(key).flow.tasks.envelope(key)
 
     def reasons(self, queue: QueueId, key: int) -> list[Reason]:
         """Return why neither the node nor any of its workers starts a task."""
-        flows = [each.flow for each in self.workers.agents if each.is_taking and queue.handler in each.handlers]
+        flows = [each.flow for each in self.workers.connected if each.is_taking and queue.handler in each.handlers]
         own = self.own.flow.reasons(queue, key)
         return deciding([own, *(flow.reasons(queue, key) for flow in flows)]) if flows else own
 
@@ -73,18 +78,18 @@ class Sites:
         return nlargest(count, running, key=lambda row: row[1].running_s)
 
     def lanes(self, own: Mapping[Lane, LaneStatistics]) -> Mapping[Lane, LaneStatistics]:
-        return self.workers.totals.lanes_with(own, [each.load for each in self.workers.agents if each.is_connected])
+        return self.workers.totals.lanes_with(own, [each.load for each in self.workers.connected if each.is_connected])
 
     def runs(self) -> Mapping[str, HandlerRuns]:
         return self.workers.totals.runs_with(self._executor.runs())
 
     def retried(self) -> Counter[str]:
-        return self.workers.counts("retried") + Counter(self.own.flow.retried())
+        return self.workers.counts("retried") + Counter(self.own.flow.tasks.retried())
 
     def died(self) -> Counter[str]:
-        return self.workers.counts("died") + self.own.flow.died()
+        return self.workers.counts("died") + self.own.flow.tasks.died()
 
     @property
     def counters(self) -> dict[str, int]:
         of_workers = self.workers.counts("counters")
-        return {name: count + of_workers[name] for name, count in self.own.flow.counters.items()}
+        return {name: count + of_workers[name] for name, count in self.flow.counters.items()}

@@ -9,16 +9,16 @@ from dataclasses import replace
 from quorate.cluster.node.load.backlog_counts import LaneLoad
 from quorate.cluster.node.load.work_left import RunTotals
 from quorate.cluster.node.members.node_news import NodeNews, WorkerNews
-from quorate.cluster.node.workers.agent import SILENT_BEATS, Agent
+from quorate.cluster.node.workers.connected_worker import SILENT_BEATS, ConnectedWorker
 from quorate.cluster.values.log.reasons import Reach, Reason, Waiting, deciding
 from quorate.cluster.values.views import WorkerState
 
 ADJUSTMENTS_MAX = 10  # of one worker
 
 
-def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
+def with_workers(news: NodeNews, workers: Sequence[ConnectedWorker]) -> NodeNews:
     """Return the node's own status with the figures of its connected workers added."""
-    if not (agents := [agent for agent in agents if agent.is_connected]):
+    if not (workers := [worker for worker in workers if worker.is_connected]):
         return news
     finished = Counter({name: each.finished for name, each in news.runs.items()})
     total_s = defaultdict(float, {name: mean_s * finished[name] for name, mean_s in news.run_s.items()})
@@ -26,14 +26,14 @@ def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
         Counter(news.running),
         defaultdict(float, {name: each.running_s for name, each in news.runs.items()}),
     )
-    for agent in agents:
-        for name, (count, mean_s) in agent.load.measured.items():
+    for worker in workers:
+        for name, (count, mean_s) in worker.load.measured.items():
             finished[name] += count
             total_s[name] += count * mean_s
-        for name, (count, age_s) in agent.load.status.running.items():
+        for name, (count, age_s) in worker.load.status.running.items():
             running[name] += count
             ages_s[name] += age_s
-    taking = [agent for agent in agents if agent.is_taking]
+    taking = [worker for worker in workers if worker.is_taking]
     return replace(
         news,
         lanes=_lanes(news, taking),
@@ -41,49 +41,51 @@ def with_workers(news: NodeNews, agents: Sequence[Agent]) -> NodeNews:
         runs={name: RunTotals(finished[name], round(ages_s[name], 3)) for name in {**running, **finished, **ages_s}},
         running=+running,
         index=replace(news.index, reasons=_reasons(news.index.reasons, taking)),
-        workers=news_of(agents),
+        workers=news_of(workers),
     )
 
 
-def news_of(agents: Sequence[Agent]) -> list[WorkerNews]:
+def news_of(workers: Sequence[ConnectedWorker]) -> list[WorkerNews]:
     """Describe the connected workers. One that has not yet sent its first status is left out."""
-    return [_described(agent) for agent in agents if agent.is_connected and agent.load.has_reported]
+    return [_described(worker) for worker in workers if worker.is_connected and worker.load.has_reported]
 
 
-def _described(agent: Agent) -> WorkerNews:
-    status, (state, why_not_ready) = agent.load.status, _state(agent)
+def _described(worker: ConnectedWorker) -> WorkerNews:
+    status, (state, why_not_ready) = worker.load.status, _state(worker)
     return WorkerNews(
-        name=agent.name,
-        session=agent.registration.session,
-        manifest=agent.manifest.digest.hex(),
-        version=agent.version,
-        since_ms=agent.since_ms,
+        name=worker.name,
+        session=worker.registration.session,
+        manifest=worker.manifest.digest.hex(),
+        version=worker.version,
+        since_ms=worker.since_ms,
         why_not_ready=why_not_ready,
         slots=max((lane.slots for lane in status.lanes.values()), default=0),
         running=sum(count for count, _ in status.running.values()),
-        done=agent.load.done,
-        failed=agent.load.failed,
+        done=worker.load.done,
+        failed=worker.load.failed,
         state=state.value,
         adjustments=tuple(sorted(status.adjustments.items())[:ADJUSTMENTS_MAX]),
     )
 
 
-def _state(agent: Agent) -> tuple[WorkerState, str]:
+def _state(worker: ConnectedWorker) -> tuple[WorkerState, str]:
     """Return a connected worker's state, and why it is not ready."""
-    if agent.flow.is_drained:
+    if worker.flow.is_drained:
         return WorkerState.DISABLED, "its handlers are disabled"
-    if agent.is_leaving:
+    if worker.is_leaving:
         return WorkerState.STOPPING, "it is stopping"
-    if agent.is_silent:
+    if worker.is_silent:
         return WorkerState.NOT_READY, f"its host has missed its last {SILENT_BEATS} heartbeats"
-    why = agent.load.status.why_not_ready
+    why = worker.load.status.why_not_ready
     return WorkerState.NOT_READY if why else WorkerState.READY, why
 
 
-def _lanes(news: NodeNews, agents: Sequence[Agent]) -> dict[str, LaneLoad]:
+def _lanes(news: NodeNews, workers: Sequence[ConnectedWorker]) -> dict[str, LaneLoad]:
     """Add up the slots of each lane. Its mean run time is weighted by the slots that have measured one."""
     rows = [(lane, each.slots, each.mean_s) for lane, each in news.lanes.items()]
-    rows += ((lane.value, one.slots, one.mean_s) for agent in agents for lane, one in agent.load.status.lanes.items())
+    rows += (
+        (lane.value, one.slots, one.mean_s) for worker in workers for lane, one in worker.load.status.lanes.items()
+    )
     slots, weights, totals_s = Counter[str](), Counter[str](), defaultdict[str, float](float)
     for lane, count, mean_s in rows:
         slots[lane] += count
@@ -92,9 +94,9 @@ def _lanes(news: NodeNews, agents: Sequence[Agent]) -> dict[str, LaneLoad]:
     return {lane: LaneLoad(slots=count, mean_s=totals_s[lane] / (weights[lane] or 1)) for lane, count in slots.items()}
 
 
-def _reasons(own: Sequence[Waiting], agents: Sequence[Agent]) -> tuple[Waiting, ...]:
+def _reasons(own: Sequence[Waiting], workers: Sequence[ConnectedWorker]) -> tuple[Waiting, ...]:
     """Add the workers' reasons. They replace one that only says that the node itself cannot run the tasks."""
-    rows = [row for agent in agents for row in agent.flow.summary.reasons]
+    rows = [row for worker in workers for row in worker.flow.feed.reasons]
     stops: dict[str, set[Reason]] = defaultdict(set)
     for handler, reason, tasks in rows:
         if not tasks:

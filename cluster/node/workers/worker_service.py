@@ -16,7 +16,7 @@ import grpc
 import msgspec
 
 from quorate.cluster.node.members.workers_table import NAME_CHARACTERS_MAX
-from quorate.cluster.node.workers.agent import Agent
+from quorate.cluster.node.workers.connected_worker import ConnectedWorker
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
 from quorate.cluster.values.errors import Unavailable
@@ -87,11 +87,11 @@ class _Call:
             self._context.abort(self._code, connection.why_closed)
 
     def _receive(self) -> None:
-        agent, why = None, "the worker has ended the connection"
+        worker, why = None, "the worker has ended the connection"
         try:
-            agent = self._attach()
+            worker = self._attach()
             for message in self._messages:
-                agent.receive(message)
+                worker.receive(message)
                 if type(message) is protocol.Beat and (refusal := self._authorize(self._context.invocation_metadata())):
                     self._code, why = refusal
                     break
@@ -105,11 +105,11 @@ class _Call:
             _log.exception("worker_connection_broke")
             why = f"internal error: {error!r}"
         self._connection.close(why)
-        if agent is not None:
-            agent.disconnect(why)
+        if worker is not None:
+            worker.disconnect(why)
             self._workers.wake()
 
-    def _attach(self) -> Agent:
+    def _attach(self) -> ConnectedWorker:
         timer = threading.Timer(ATTACH_S, self._context.cancel)
         timer.daemon = True
         timer.start()

@@ -62,7 +62,6 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "schedules": "agenda fire_times firing_decision firing_task schedule_check schedule_page schedule_state schedules_table",
     "submitting": "admission aliases call_check debounced_store fingerprints known_handlers unique_lookup",
     "task_status": "claim_status reason_sentences",
-    "workers": "adoption",
 }
 CORES = (
     "cluster/values/",

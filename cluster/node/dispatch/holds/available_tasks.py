@@ -1,12 +1,11 @@
-"""The holds' view of the tasks that this node could take: those in its index, and those that other nodes offer.
+"""The holds' view of the tasks that an executor could take: those in the index, and those that other nodes offer.
 
 A hold can count these tasks and wake their queues, but cannot take, complete or move them.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import NamedTuple
 
 from quorate.cluster.node.dispatch.index.failed_calls import starts_with_failed_call
@@ -36,6 +35,16 @@ class AvailableTasks:
     def __init__(self, index: Index, incoming: IncomingLoans) -> None:
         self._index = index
         self._incoming = incoming
+        self._woken: dict[QueueId, None] = {}
+
+    @property
+    def has_woken(self) -> bool:
+        return bool(self._woken)
+
+    def take_woken(self) -> Collection[QueueId]:
+        """Return the queues that this executor's holds have woken since the last call."""
+        woken, self._woken = self._woken, {}
+        return woken
 
     def has_tasks(self, queue: QueueId) -> bool:
         return self._index.waiting_in(queue) > 0 or self._incoming.offered_in(queue) > 0
@@ -43,17 +52,13 @@ class AvailableTasks:
     def has_local_tasks(self, queue: QueueId) -> bool:
         return self._index.waiting_in(queue) > 0
 
-    def counts(self) -> Counter[tuple[str, str]]:
-        """Return the number of tasks by handler and kind."""
-        return self._index.waiting + self._incoming.offered()
-
     def contents(self, queue: QueueId) -> QueueContents:
         subqueues = [each for each in self._index.subqueues_of(queue) if each.waiting]
         return QueueContents(
             tasks=sum(each.waiting for each in subqueues) + self._incoming.offered_in(queue),
             size_bytes=sum(each.waiting * each.record_bytes for each in subqueues),
             since_ms=min((each.since_ms for each in subqueues), default=None),
-            has_failed_call=starts_with_failed_call(subqueues) or self._incoming.offers_failed_call(queue),
+            has_failed_call=starts_with_failed_call(subqueues) or self._incoming.offers.has_failed_call(queue),
         )
 
     def is_revoked(self, origin: RecordOrigin) -> bool:
@@ -69,10 +74,13 @@ class AvailableTasks:
         self._index.note_served(queue)
 
     def wake(self, queues: Iterable[QueueId]) -> None:
-        """Have the dispatcher and the lender try these queues again."""
-        self._index.wake(queues)
+        """Have the dispatchers and the lender try these queues again."""
+        woken = dict.fromkeys(queues)
+        self._woken |= woken
+        self._index.wake(woken)
 
     def cancel_wake(self, queue: QueueId) -> None:
+        self._woken.pop(queue, None)
         self._index.cancel_wake(queue)
 
     def keep_offer(self, queue: QueueId, origin: RecordOrigin | None) -> None:

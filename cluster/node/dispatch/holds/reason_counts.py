@@ -61,6 +61,12 @@ class ReasonCounts:
         self.held_everywhere = held_everywhere
         return [Waiting(handler, reason, tasks) for (handler, reason), tasks in tasks_by_reason.items()]
 
+    def of_worker(self, claimed: Counter[QueueId], queues: Iterable[QueueId]) -> list[Waiting]:
+        """Return why a worker's tasks in flight wait, and why it does not start those of these queues."""
+        samples = {_without_tenant(queue): queue for queue in queues}.values()
+        local = {Waiting(each.handler, reason): None for each in samples if (reason := self._holds.local_reason(each))}
+        return [*self._in_flight(claimed), *local]
+
     def _queues(self) -> Iterator[tuple[QueueId, int]]:
         """Yield each queue of the index with its number of waiting tasks. Records that are not tasks count as 0."""
         overflows: Counter[QueueId] = Counter()

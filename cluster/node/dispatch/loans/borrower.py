@@ -13,10 +13,11 @@ from quorate.cluster.node.dispatch.instructions import AddInstruction, Revoke, S
 from quorate.cluster.node.dispatch.loans.incoming_loans import IncomingLoans
 from quorate.cluster.node.dispatch.loans.loan_messages import Loan
 from quorate.cluster.node.dispatch.permitting import Permitting
-from quorate.cluster.node.dispatch.rereads import Rereads
-from quorate.cluster.values.log.log_events import Fetched
+from quorate.cluster.values.log.log_events import Fetched, Reread
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, Source
+
+READ_BYTES_MAX = 16 << 20
 
 
 class Borrower:
@@ -26,7 +27,6 @@ class Borrower:
         self,
         *,
         incoming: IncomingLoans,
-        rereads: Rereads,
         permitting: Permitting,
         delivery: Delivery,
         filling: Filling,
@@ -37,7 +37,7 @@ class Borrower:
         instruct: AddInstruction,
     ) -> None:
         self._incoming = incoming
-        self._rereads = rereads
+        self._reading: dict[int, RawRecords] = {}  # by number, the loans whose bodies are being read from Kafka
         self._permitting = permitting
         self._delivery = delivery
         self._filling = filling
@@ -60,7 +60,7 @@ class Borrower:
         """Reserve slots for the tasks that were asked for, or whose bodies are being read."""
         for ask in self._incoming.open_asks():
             slots.reserve(ask.queue.handler, ask.queue.kind, ask.tasks)
-        for records in self._rereads.loans():
+        for records in self._reading.values():
             slots.reserve(records.origin.queue.handler, records.origin.queue.kind, len(records.offsets))
 
     def expire_asks(self, now: float) -> None:
@@ -96,12 +96,15 @@ class Borrower:
             self._start(records, now, wall_ms)
         elif loan.offsets:
             self._in_flight.add(ask.queue, len(loan.offsets))
-            self._instruct(self._rereads.for_loan(records))
+            self._reading[loan.number] = records
+            span = loan.offsets[0], loan.offsets[-1] + 1
+            self._instruct(Reread(loan.number, loan.topic, loan.partition, *span, READ_BYTES_MAX))
         else:
             self._limiting.found_empty(ask.queue, is_pending=loan.is_pending)
 
-    def fetched(self, records: RawRecords, fetched: Fetched, now: float, wall_ms: int) -> None:
+    def fetched(self, fetched: Fetched, now: float, wall_ms: int) -> None:
         """Start the tasks of a loan whose bodies were read from Kafka, and give back those that were not found."""
+        records = self._reading.pop(fetched.request.number)
         # Match the key too, because an offset may hold another record after a broker failover.
         groups = (group for group in fetched.groups if group.queue == records.origin.queue)
         found = {

@@ -1,4 +1,4 @@
-"""The borrower's side of the loan protocol: the offers that it has received, its requests, and its loans.
+"""The borrower's side of the loan protocol: one executor's requests and loans.
 
 The nodes exchange these messages, any of which may be lost:
 
@@ -15,21 +15,12 @@ never lends a borrowed task onward.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import count
 
 from quorate.cluster.node.dispatch.instructions import Send
-from quorate.cluster.node.dispatch.loans.loan_messages import (
-    SILENCE_S,
-    STATUS_EVERY_S,
-    Ask,
-    Holding,
-    Loan,
-    Offers,
-    Settle,
-    encode_message,
-)
+from quorate.cluster.node.dispatch.loans.loan_messages import STATUS_EVERY_S, Ask, Holding, Loan, Settle, encode_message
+from quorate.cluster.node.dispatch.loans.peer_offers import PeerOffers
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin, Source
 
@@ -57,45 +48,29 @@ class _OpenLoan:
 
 
 class IncomingLoans:
-    """The other nodes' offers, and this node's unanswered requests and loans in progress.
+    """The unanswered requests and the loans in progress. `numbers` yields numbers that are unique among processes."""
 
-    Requests are numbered from `first_number`, which must differ between processes.
-    """
-
-    def __init__(self, first_number: int) -> None:
+    def __init__(self, offers: PeerOffers, numbers: Iterator[int]) -> None:
+        self.offers = offers
         self._asks: dict[int, tuple[str, Ask, float]] = {}  # the unanswered ones, with peer and deadline
-        self._woken: dict[QueueId, None] = {}  # an ordered set of the queues with new offers
-        self._offers: dict[str, dict[QueueId, int]] = {}  # task counts by peer and queue
-        self._offered_at_s: dict[str, float] = {}
-        self._failed_calls: dict[str, set[tuple[str, str]]] = {}  # by peer; see `Offers`
         self._kept: dict[QueueId, str] = {}  # the owner of each queue that can be asked for without an offer
         self._loans: dict[int, _OpenLoan] = {}
         self._unreported: dict[int, None] = {}  # the numbers of the loans with offsets settled since the last report
-        self._numbers = count(first_number)
+        self._numbers = numbers
         self._next_status_s = 0.0
 
-    @property
-    def has_woken(self) -> bool:
-        return bool(self._woken)
-
-    def take_woken(self) -> Collection[QueueId]:
-        """Return the queues that have new offers since the last call."""
-        woken = self._woken
-        self._woken = {}
-        return woken
+    def __contains__(self, number: object) -> bool:
+        return number in self._asks or number in self._loans
 
     def open_asks(self) -> list[Ask]:
         """Return the requests that have no answer yet."""
         return [ask for _, ask, _ in self._asks.values()]
 
     def offered_in(self, queue: QueueId) -> int:
-        return sum([offers.get(queue, 0) for offers in self._offers.values()]) or int(queue in self._kept)
-
-    def offers_failed_call(self, queue: QueueId) -> bool:
-        return any((queue.handler, queue.kind) in names for names in self._failed_calls.values())
+        return sum(self.offers.by_peer(queue).values()) or int(queue in self._kept)
 
     def offered_queues(self) -> list[QueueId]:
-        return [*(queue for offers in self._offers.values() for queue, tasks in offers.items() if tasks), *self._kept]
+        return [*self.offers.queues(), *self._kept]
 
     def keep(self, queue: QueueId, origin: RecordOrigin | None) -> None:
         """Treat a queue as offered until `forget` is called, because one of its tasks has a place in a limit's line.
@@ -103,7 +78,7 @@ class IncomingLoans:
         `origin` is where that task came from, if it has been read.
         """
         if origin is None:
-            if peer := next((peer for peer, offers in self._offers.items() if offers.get(queue)), None):
+            if peer := next(iter(self.offers.by_peer(queue)), None):
                 self._kept.setdefault(queue, peer)
         elif origin.source is Source.LOAN:
             self._kept[queue] = self._loans[origin.assignment].peer
@@ -111,26 +86,9 @@ class IncomingLoans:
     def forget(self, queue: QueueId) -> None:
         self._kept.pop(queue, None)
 
-    def offered(self) -> Counter[tuple[str, str]]:
-        """Return the number of tasks on offer by handler and kind."""
-        found: Counter[tuple[str, str]] = Counter()
-        for offers in self._offers.values():
-            for queue, tasks in offers.items():
-                found[queue.handler, queue.kind] += tasks
-        return found
-
-    def untaken(self) -> dict[str, Mapping[QueueId, int]]:
-        """Return the offers of the owners whose tasks have not all been asked for."""
-        return {peer: offers for peer, offers in self._offers.items() if any(offers.values())}
-
     def loans(self) -> Collection[int]:
         """Return the numbers of the loans in progress."""
         return self._loans.keys()
-
-    def receive_offers(self, peer: str, offers: Offers, now: float) -> None:
-        self._offers[peer], self._offered_at_s[peer] = dict(offers.queues), now
-        self._failed_calls[peer] = set(offers.failed_calls)
-        self._woken |= dict.fromkeys(self._offers[peer])
 
     def ask(self, queue: QueueId, tasks: int, now: float) -> tuple[int, Send] | None:
         """Request up to `tasks` tasks from the node that offers the most of this queue, or for which it is kept.
@@ -138,16 +96,15 @@ class IncomingLoans:
         Return the number requested and the message to send, or None if no node can be asked.
         """
         pending = Counter(peer for peer, _, _ in self._asks.values())
-        choices = [(offers.get(queue, 0), peer) for peer, offers in self._offers.items()]
+        counts = self.offers.by_peer(queue)
+        choices = [(offered, peer) for peer, offered in counts.items()]
         if (owner := self._kept.get(queue)) is not None:
-            choices = [(max(1, self._offers.get(owner, {}).get(queue, 0)), owner)]
+            choices = [(counts.get(owner, 1), owner)]
         offered, peer = max((each for each in choices if pending[each[1]] < ASKS_PER_PEER_MAX), default=(0, ""))
         if not offered:
             return None
         ask = Ask(next(self._numbers), queue, min(tasks, offered))
-        if self._offers.get(peer, {}).get(queue):
-            self._offers[peer][queue] -= ask.tasks
-        self._failed_calls.get(peer, set()).discard((queue.handler, queue.kind))
+        self.offers.asked(peer, queue, ask.tasks)
         self._asks[ask.number] = peer, ask, now + ASK_TIMEOUT_S
         return ask.tasks, Send(peer, encode_message(ask))
 
@@ -162,19 +119,17 @@ class IncomingLoans:
             del self._asks[loan.number]
         else:
             ask = None
-        if ask is not None and peer in self._offers:
-            if ask.queue in self._offers[peer]:
-                self._offers[peer][ask.queue] = loan.remaining
-            self._woken |= {queue: None for queue, tasks in self._offers[peer].items() if tasks}
+        if ask is not None:
+            self.offers.answered(peer, ask.queue, loan.remaining)
         if loan.offsets:
             self._loans[loan.number] = _OpenLoan(peer, len(loan.offsets))
         queue = QueueId("") if ask is None else ask.queue
         return ask, RecordOrigin(queue, loan.topic, loan.partition, loan.number, Source.LOAN)
 
     def adopt(self, queue: QueueId) -> RecordOrigin:
-        """Return the origin of one record, at offset 0, that was lent to a worker's previous host.
+        """Return the origin of one record, at offset 0, that a worker has brought from its previous node.
 
-        Its owner has taken that loan back, and learns the task's end from the ledger. Reports therefore go to no node.
+        Its owner has taken it back, and learns the task's end from the ledger. Reports therefore go to no node.
         """
         number = next(self._numbers)
         self._loans[number] = _OpenLoan(NO_PEER, 1)
@@ -188,14 +143,10 @@ class IncomingLoans:
         self._unreported[origin.assignment] = None
 
     def expire(self, now: float) -> list[Ask]:
-        """Forget the offers of silent nodes, and return the requests that were not answered in time."""
+        """Return the requests that were not answered in time, and forget the offers of their nodes."""
         late = [self._asks.pop(number) for number, (_, _, until_s) in list(self._asks.items()) if now >= until_s]
-        silent = [peer for peer, offered_at_s in self._offered_at_s.items() if now - offered_at_s > SILENCE_S]
-        for peer in (*silent, *(peer for peer, _, _ in late)):
-            self._offers.pop(peer, None)
-            self._offered_at_s.pop(peer, None)
-            self._failed_calls.pop(peer, None)
-        for _, ask, _ in late:
+        for peer, ask, _ in late:
+            self.offers.forget(peer)
             self.forget(ask.queue)
         return [ask for _, ask, _ in late]
 

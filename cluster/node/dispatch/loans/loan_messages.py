@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
-from msgpack import Unpacker, UnpackException
 from msgspec import Meta, Struct, msgpack
 
 from quorate.cluster.values.errors import RecordError
@@ -21,7 +20,6 @@ from quorate.cluster.values.formats.unpacking import DECODE_ERRORS
 from quorate.cluster.values.log.queues import QueueId
 
 COUNT_MAX = 2**63 - 1  # as for Kafka's offsets
-_LOAN_TAG = msgpack.encode("Loan")
 STATUS_EVERY_S = 0.5  # how often `Offers` and `Holding` are repeated
 SILENCE_S = 2.0  # an offer or loan that has not been confirmed for this long is over
 
@@ -105,18 +103,6 @@ _MESSAGE: msgpack.Decoder[Message] = msgpack.Decoder(Message)
 
 def encode_message(message: Message) -> bytes:
     return msgpack.encode(message)
-
-
-def loan_number(data: bytes) -> int | None:
-    """Return the number of an encoded `Loan` without decoding its records, or None for any other message."""
-    if not data.startswith(_LOAN_TAG, 1):  # after the array's header
-        return None
-    fields = Unpacker()  # unlike msgspec, it can stop after one value
-    fields.feed(data[(start := 1 + len(_LOAN_TAG)) : start + 9])
-    try:
-        return number if isinstance(number := fields.unpack(), int) else None
-    except (ValueError, UnpackException):
-        return None
 
 
 def decode_message(data: bytes) -> Message | None:

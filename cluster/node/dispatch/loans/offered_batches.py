@@ -46,7 +46,7 @@ class OfferedBatches:
     def update(self, counts: Mapping[QueueId, int]) -> bool:
         """Note the counts of all queues on offer. Return whether a batch has become full, so that they must be sent.
 
-        Smaller changes wait for the next repeat, because an offer that nobody takes wakes every worker's agent.
+        Smaller changes wait for the next repeat, because an offer that nobody takes is tried on every worker.
         """
         totals: Counter[tuple[str, str]] = Counter()
         for queue, tasks in counts.items():

@@ -13,8 +13,8 @@ executed.
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict
-from collections.abc import Callable, Collection, Hashable, Iterable, Sequence
+from collections import Counter
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 
 from quorate.cluster.node.dispatch.index.failed_calls import starts_with_failed_call
@@ -31,21 +31,14 @@ from quorate.cluster.node.dispatch.loans.loan_messages import (
     encode_message,
 )
 from quorate.cluster.node.dispatch.loans.offered_batches import OfferedBatches
-from quorate.cluster.values.formats.log_record import header_of
-from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
-from quorate.cluster.values.log.reasons import Reach, Reason
+from quorate.cluster.node.dispatch.shortlist import PAUSE_S_PER_QUEUE, Shortlist
+from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
 
-OFFER_INTERVAL_S = 0.005  # the least time between two examinations of the queues for tasks to offer
-OFFER_INTERVAL_S_PER_QUEUE = 0.0001  # added to the interval for each queue that has waiting tasks
-OFFERS_PER_HANDLER = 64  # queues offered per handler, kind and priority; a queue goes to the back after each loan
-EXAMINED_MAX = 1000  # queues that one examination may find to be empty or held back
-OFFERS_BYTES_MAX = 32 << 10
+OFFER_INTERVAL_S = 0.005  # the least time between two decisions about what to offer
 LOAN_TASKS_MAX = 500  # per loan; the caller of `lend` applies this limit and the next
 LOAN_BYTES = 64 << 10  # the approximate size limit of one loan
 INLINE_BYTES_MAX = 96 << 10  # a larger loan would delay Raft's messages, so the borrower reads it from Kafka
-
-Withholds = Callable[[QueueId, float, int], Reason | None]
 
 
 @dataclass(slots=True)
@@ -69,22 +62,18 @@ class OutgoingLoans:
     """Offers this node's waiting tasks, and tracks each loan until its tasks are finished or taken back.
 
     Tasks finish in two steps. `receive` notes those that a `Settle` message reports as finished. The periodic `settle`
-    method later removes them from the index. `withholds` is `Holds.withholds`.
+    method later removes them from the index.
     """
 
-    def __init__(self, index: Index, ledger: Ledger, node: NodeState, withholds: Withholds) -> None:
+    def __init__(self, index: Index, ledger: Ledger, node: NodeState, shortlist: Shortlist) -> None:
         self._index = index
         self._ledger = ledger
         self._node = node
-        self._withholds = withholds
-        # The queues that may have tasks to offer, least recently lent first. A borrower treats a group's alike.
-        self._groups: dict[Hashable, OrderedDict[QueueId, None]] = {}
-        self._has_peers = False  # a single node does not maintain `_groups`
+        self._shortlist = shortlist
         self._loans: dict[tuple[str, int], _OpenLoan] = {}  # by borrower and loan number
         self._keys: Counter[int] = Counter()  # by lent key, the number of its records in open loans
         self._previously_waiting: Collection[QueueId] = ()  # the queues that had tasks one interval ago
         self._offered: set[QueueId] = set()  # the queues that the other nodes believe to have tasks
-        self._offered_to_workers: set[QueueId] = set()  # the same for the workers of this node
         self._batches = OfferedBatches(index, node, self.lent_among)
         # The earliest times of the next offer, the next repeat of an unchanged offer, and the next `settle`.
         self._next_offer_s = self._next_repeat_s = self._next_settle_s = 0.0
@@ -111,20 +100,6 @@ class OutgoingLoans:
     def has_lent(self, peer: str, number: int) -> bool:
         return (peer, number) in self._loans
 
-    def wake(self, queues: Iterable[QueueId]) -> None:
-        """Add queues that may have tasks to offer."""
-        for queue in queues if self._has_peers else ():
-            if queue.tenant != OVERFLOW and queue != UNREADABLE:
-                self._group(queue)[queue] = None
-
-    def prune(self) -> None:
-        """Forget the queues without waiting tasks, once they are many. Those at the front are dropped anyway."""
-        if sum(map(len, self._groups.values())) <= 2 * sum(map(len, self._index.queues.values())):
-            return
-        waiting_in = self._index.waiting_in
-        groups = {name: OrderedDict.fromkeys(filter(waiting_in, group)) for name, group in self._groups.items()}
-        self._groups = {name: group for name, group in groups.items() if group}
-
     def offer(self, now: float, wall_ms: int, *, may_lend: bool) -> list[Send]:
         """Return the `Offers` to send to the other nodes now, if any.
 
@@ -136,7 +111,7 @@ class OutgoingLoans:
         `STATUS_EVERY_S` in case it was lost.
         """
         # Even without waiting tasks, an earlier offer may have to be withdrawn.
-        if not may_lend or not (self._index.waiting or self._offered or self._offered_to_workers):
+        if not may_lend or not (self._index.waiting or self._offered):
             self._previously_waiting, self._has_unoffered = (), False
             return []
         if now < self._next_offer_s:
@@ -145,12 +120,10 @@ class OutgoingLoans:
             offered_kinds = {(queue.handler, queue.kind) for queue in self._offered}
             self._has_unoffered |= bool(self._index.waiting.keys() - offered_kinds) or self._batches.are_filling
             return []
-        peers = self._node.peers()
-        if self._has_peers != bool(peers):
-            self._has_peers, self._groups = bool(peers), {}
-            self.wake(queue for group in self._index.queues.values() for queue in group)
-        is_repeat_due = now >= self._next_repeat_s
-        waiting, is_cut_short = self._queues_to_offer(now, wall_ms, rotate=is_repeat_due) if peers else ({}, False)
+        self._shortlist.refresh(now, wall_ms)
+        is_repeat_due, peers = now >= self._next_repeat_s, self._node.peers()
+        listed = filter(self._index.waiting_in, self._shortlist.queues if peers else ())
+        waiting = {queue: self._batches.count(queue) for queue in listed}
         offers = {
             queue: task_count
             for queue, task_count in waiting.items()
@@ -158,37 +131,43 @@ class OutgoingLoans:
             or not (self._node.can_run(queue) or self._node.has_worker(queue.handler))
         }
         self._previously_waiting = waiting
-        self._has_unoffered = is_cut_short or len(offers) < len(waiting)
-        self._next_offer_s = now + OFFER_INTERVAL_S + OFFER_INTERVAL_S_PER_QUEUE * len(waiting)
+        self._has_unoffered = self._shortlist.is_cut_short or len(offers) < len(waiting)
+        self._next_offer_s = now + OFFER_INTERVAL_S + PAUSE_S_PER_QUEUE * len(waiting)
         if is_repeat_due:
             self._next_repeat_s = now + STATUS_EVERY_S
         must_send = self._batches.update(waiting) or is_repeat_due
-        own = self._node.address
-        to_workers = self._send(waiting, self._offered_to_workers, [own] if own in peers else [], must_send)
-        return to_workers + self._send(offers, self._offered, [peer for peer in peers if peer != own], must_send)
+        return self._send(offers, peers, must_send)
 
     def lend(
         self, peer: str, ask: Ask, records: RawRecords | None, keys: Sequence[int], now: float, *, may_lend: bool
     ) -> Send:
         """Answer `ask` with a loan of `records`, which the caller took from the index. `keys` are their task IDs."""
         if records is None or not keys:
-            self._forget_offer(ask.queue)
+            self._offered.discard(ask.queue)  # it is offered again as soon as it has tasks
             is_pending = may_lend and self._index.waiting_in(ask.queue) > 0
             return Send(peer, encode_message(Loan(ask.number, remaining=0, is_pending=is_pending)))
         origin = records.origin
-        self._move(ask.queue, to_back=True)
+        self._shortlist.served(ask.queue)
         self._loans[peer, ask.number] = _OpenLoan(origin, dict(zip(records.offsets, keys, strict=True)), now)
         self._keys.update(keys)
         if remaining := self._batches.count(ask.queue):
             self._batches.note_loan(ask.queue, remaining)
         else:
-            self._forget_offer(ask.queue)
+            self._offered.discard(ask.queue)
         is_inline = sum(map(len, records.values)) <= INLINE_BYTES_MAX
         values = records.values if is_inline else ()  # without values, the borrower reads the records from Kafka
         where = origin.topic, origin.partition, records.offsets
         waited_ms = max(0, round(1000 * (now - records.stored_s)))
         loan = Loan(ask.number, remaining, *where, records.keys, values, records.suspect_below, waited_ms)
         return Send(peer, encode_message(loan))
+
+    def abandon(self, number: int, origin: RecordOrigin, keys: dict[int, int], confirmed_s: float) -> None:
+        """Take back records (`keys`, by offset) from a worker that has left, as from a silent borrower.
+
+        That leaves its next node time to claim the tasks that are still running. `number` must be unique.
+        """
+        self._loans["", number] = _OpenLoan(origin, keys, confirmed_s)
+        self._keys.update(keys.values())
 
     def receive(self, peer: str, message: Settle | Holding, now: float) -> None:
         """Apply a borrower's report: note that it is alive, record finished tasks, and take back returned ones."""
@@ -231,32 +210,21 @@ class OutgoingLoans:
         loans = (open_loan for open_loan in self._loans.values() if open_loan.origin.assignment == assignment)
         return [key for open_loan in loans for key in (*open_loan.keys.values(), *open_loan.finished.values())]
 
-    def _send(
-        self, offers: dict[QueueId, int], offered: set[QueueId], peers: Sequence[str], must_send: bool
-    ) -> list[Send]:
-        """Return the messages that bring these peers up to date, and update `offered`, the queues that they know."""
-        if offers.keys() == offered and not (must_send and offers):
+    def _send(self, offers: dict[QueueId, int], peers: Collection[str], must_send: bool) -> list[Send]:
+        """Return the messages that bring the other nodes up to date."""
+        if offers.keys() == self._offered and not (must_send and offers):
             return []
-        offered.clear()
-        offered.update(offers)
-        if not peers:
-            return []
+        self._offered = set(offers)
         failed = (queue for queue in offers if starts_with_failed_call(self._index.subqueues_of(queue)))
         data = encode_message(Offers(list(offers.items()), sorted({(queue.handler, queue.kind) for queue in failed})))
         return [Send(peer, data) for peer in peers]
-
-    def _forget_offer(self, queue: QueueId) -> None:
-        """Offer the queue again as soon as it has tasks, because a borrower has found it empty."""
-        self._offered.discard(queue)
-        self._offered_to_workers.discard(queue)
 
     def _take_back(self, open_loan: _OpenLoan, keys: dict[int, int]) -> None:
         """Put lent tasks (`keys`, by offset) back in their queue. They need a claim, as they may have been started."""
         self._index.give_back(open_loan.origin, list(keys), must_claim=True)
         if keys and (subqueue := self._index.subqueue(open_loan.origin)) is not None:
             self._index.to_prefetch.add(subqueue)  # or the next loan would overtake them
-            self.wake([open_loan.origin.queue])
-            self._move(open_loan.origin.queue, to_back=False)  # as if it had not been lent from
+            self._shortlist.returned(open_loan.origin.queue)
         self._uncount(list(keys.values()))
 
     def _uncount(self, keys: Sequence[int]) -> None:
@@ -265,58 +233,6 @@ class OutgoingLoans:
             self._keys[key] -= 1
             if not self._keys[key]:
                 del self._keys[key]
-
-    def _group(self, queue: QueueId) -> OrderedDict[QueueId, None]:
-        name = queue.handler, queue.kind, queue.priority, queue.call
-        return self._groups.get(name) or self._groups.setdefault(name, OrderedDict())
-
-    def _move(self, queue: QueueId, *, to_back: bool) -> None:
-        if self._has_peers and queue in (group := self._group(queue)):
-            group.move_to_end(queue, last=to_back)
-
-    def _queues_to_offer(self, now: float, wall_ms: int, *, rotate: bool) -> tuple[dict[QueueId, int], bool]:
-        """Return the queues to offer with their numbers of waiting tasks, and whether the search was cut short.
-
-        One message cannot list all groups. `rotate` moves those that it lists to the back, so that others come next.
-        """
-        found: dict[QueueId, int] = {}
-        bytes_left, examined_left = OFFERS_BYTES_MAX, EXAMINED_MAX
-        for name, group in list(self._groups.items()):
-            offered, dropped = self._examine(group, examined_left, now, wall_ms)
-            found |= offered
-            for queue in dropped:
-                del group[queue]
-            if not group:
-                del self._groups[name]
-            if rotate and offered:
-                self._groups[name] = self._groups.pop(name)
-                if not self._node.knows_limits(next(iter(offered)).handler):  # a borrower may refuse just these tenants
-                    for queue in offered:
-                        group.move_to_end(queue)
-            bytes_left -= sum(len(header_of(queue)) + 5 for queue in offered)  # their approximate size in the message
-            examined_left = max(0, examined_left - len(dropped))
-            if bytes_left < 0:
-                break
-        return found, not examined_left
-
-    def _examine(
-        self, group: Iterable[QueueId], dropped_max: int, now: float, wall_ms: int
-    ) -> tuple[dict[QueueId, int], list[QueueId]]:
-        """Return a group's first queues to offer, and those to forget until they are woken."""
-        offered: dict[QueueId, int] = {}
-        dropped: list[QueueId] = []
-        for queue in group:
-            tasks = self._index.waiting_in(queue)
-            reason = self._withholds(queue, now, wall_ms) if tasks else None
-            if tasks and reason is None:
-                offered[queue] = self._batches.count(queue)
-            elif (reason is None or reason.cause.reach is Reach.TENANT) and len(dropped) < dropped_max:
-                dropped.append(queue)
-            else:
-                break
-            if len(offered) >= OFFERS_PER_HANDLER:
-                break
-        return offered, dropped
 
 
 def unrecorded(ledger: Ledger, keys: Sequence[int]) -> set[int]:

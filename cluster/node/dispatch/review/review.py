@@ -43,12 +43,9 @@ class Review:
 
     def _steps(self) -> Iterator[int]:
         parts = self._parts
-        parts.permitting.review_claimed(self._wall_ms)
-        yield from parts.holds.review(self._wall_ms)
         yield from parts.dependents.review()
-        parts.rounds.collect_woken()
-        parts.dispatcher.prune()
-        parts.outgoing.prune()
+        yield from parts.own.review(self._wall_ms)
+        parts.shortlist.prune()
         if self._is_connected:
             yield from parts.sweep.plan(self._now, self._wall_ms)
         yield from self._update_summary()
@@ -57,7 +54,7 @@ class Review:
         parts = self._parts
         summary = yield from summarize(parts.index, parts.parked, parts.ordering)
         cached_bytes = summary.cached_bytes + parts.dependents.cached_bytes
-        other_queues = [*map(QueueId, parts.in_flight.handlers()), *parts.incoming.offered_queues()]
-        reasons = yield from parts.reason_counts.count(summary, parts.claimed.counts(), other_queues)
+        other_queues = [*map(QueueId, parts.own.in_flight.handlers()), *parts.own.incoming.offered_queues()]
+        reasons = yield from parts.own.reason_counts.count(summary, parts.own.claimed.counts(), other_queues)
         self.summary = replace(summary, cached_bytes=cached_bytes, reasons=reasons)
         parts.counters["parked_waiting"] = sum(count.parked for count in summary.counts)

@@ -61,7 +61,7 @@ class Editor(OneNode):
             for proposal in only(Propose, out) if is_committing else ():
                 self.table.apply(proposal.command)
             for number, command in only(RequestPermits, out):
-                out += self.queues.permits_answered(number, self._permits.apply(command), self.now)
+                out += self.queues.own.permits_answered(number, self._permits.apply(command), self.now)
             self.started += only(Deliver, out)
             found += out
         return found
@@ -72,7 +72,7 @@ class Editor(OneNode):
             self.table.execute(key)
         while self.started:
             records = self.started.pop().records
-            self.queues.complete(records.origin, records.offsets)
+            self.queues.own.complete(records.origin, records.offsets)
 
 
 @TENANTS

@@ -90,7 +90,7 @@ def test_a_dependent_is_neither_dispatched_nor_offered_before_its_last_dependenc
     node.append([record(key, parts_of(key)) for key in (1, 2)])
     node.ledger.mark(*parts_of(2)[:2])
     assert not only(Send, node.run(1.0))
-    assert (started(node), node.queues.waiting()) == ([], {})
+    assert (started(node), node.queues.own.waiting()) == ([], {})
     assert [(each.reason.cause, each.tasks) for each in node.queues.summary.reasons] == [(Cause.AFTER, 2)]
     node.ledger.mark(*parts_of(2))
     assert node.queues.has_news()
@@ -118,7 +118,7 @@ def test_a_task_that_is_given_back_instead_of_being_dead_lettered_does_not_start
     node.append([record(1, [FIRST_PART])])
     node.ledger.mark(FIRST_PART, outcome=Outcome.EXPIRED)
     [first] = only(Discard, node.run(0.2))
-    node.queues.give_back(first.records.origin, first.records.offsets)
+    node.queues.own.give_back(first.records.origin, first.records.offsets)
     assert started(node) == []
     assert [(list(each.records.offsets), each.reason) for each in only(Discard, node.run(0.2))] == [([0], first.reason)]
     assert first.reason == f"the task was not run, because task {FIRST_PART} had to succeed first and expired"
@@ -142,7 +142,7 @@ def test_the_waiting_parents_of_one_tenant_leave_workers_for_other_tenants_and_h
         node.submit(queue)
     node.run(0.1)
     assert sorted(started(node)) == [2, 3]
-    assert [reason.cause for reason in node.queues.reasons(bulk, 0)][:1] == [Cause.PARENTS]
+    assert [reason.cause for reason in node.queues.own.holds.explain(bulk, 0)][:1] == [Cause.PARENTS]
     del node.state.parents[1000]
     node.run(0.1)
     assert started(node) == [1]

@@ -172,7 +172,7 @@ def test_a_handler_with_large_arguments_leaves_half_of_the_bytes_in_flight_to_th
     def dispatch() -> Counter[str]:
         found = only(
             Deliver,
-            node.queues.dispatch(Capacity(100), 2_000_000 - sum(node.state.in_flight_bytes.values()), *node.time),
+            node.queues.own.dispatch(Capacity(100), 2_000_000 - sum(node.state.in_flight_bytes.values()), *node.time),
         )
         return Counter(each.records.origin.queue.handler for each in found for _ in each.records.offsets)
 

@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import astuple
 
 from quorate.cluster.node.dispatch.loans.loan_messages import Awaited, decode_message, encode_message
-from quorate.cluster.node.flow.gathering import HANDLER_AWAITED_S, RECENT_MAX, SUMMARY_EVERY_S, Gathering
+from quorate.cluster.node.flow.gathering import HANDLER_AWAITED_S, RECENT_MAX, SUMMARY_EVERY_S, Waits
 from quorate.cluster.values.log.queues import QueueId
 from quorate.executor import Guarantee
 
@@ -33,7 +33,7 @@ def announce(sender, receivers, now):
 
 @pytest.fixture
 def nodes():
-    return [Gathering({}.get) for _ in range(3)]
+    return [Waits({}.get, lambda _: False) for _ in range(3)]
 
 
 def test_a_fresh_success_is_gathered_if_nothing_has_waited_for_its_handler(nodes):

@@ -167,13 +167,13 @@ def test_a_checkpoint_is_written_only_behind_an_old_task_and_only_after_a_change
     node = OneNode()
     node.submit(A, 3)
     [delivered] = only(Deliver, node.dispatch(2))
-    node.queues.complete(delivered.records.origin, [1])
+    node.queues.own.complete(delivered.records.origin, [1])
     assert not only(Progress, node.run(1.5 * CHECKPOINT_EVERY_S))
     [progress] = only(Progress, node.run(5 * CHECKPOINT_EVERY_S))
     assert progress.checkpoint is not None
     assert (progress.offset, progress.checkpoint.position) == (0, 3)
     assert [list(queue.offsets) for queue in progress.checkpoint.queues] == [[0, 2]]
-    node.queues.complete(delivered.records.origin, [0])
+    node.queues.own.complete(delivered.records.origin, [0])
     assert only(Progress, node.run(0.3))[0].offset == 2
 
 

@@ -22,7 +22,7 @@ from quorate.cluster.node.dispatch.loans.loan_messages import (
     decode_message,
     encode_message,
 )
-from quorate.cluster.node.dispatch.loans.outgoing_loans import OFFERS_PER_HANDLER
+from quorate.cluster.node.dispatch.shortlist import LISTED_PER_HANDLER
 from quorate.cluster.values.formats.envelope import encode_key
 from quorate.cluster.values.log.log_events import Closed, Leaving, Progress
 from quorate.cluster.values.log.queues import QueueId
@@ -64,12 +64,12 @@ def offered(node: OneNode, seconds: float) -> set[QueueId]:
 
 
 def test_all_of_a_handlers_many_tenants_are_offered_in_turn() -> None:
-    node, queues = OneNode(), [A._replace(tenant=str(number)) for number in range(3 * OFFERS_PER_HANDLER)]
+    node, queues = OneNode(), [A._replace(tenant=str(number)) for number in range(3 * LISTED_PER_HANDLER)]
     for queue in queues:
         node.submit(queue, 2)
-    assert offered(node, 3) == set(queues[:OFFERS_PER_HANDLER]), "a queue stays in front until a task is lent"
+    assert offered(node, 3) == set(queues[:LISTED_PER_HANDLER]), "a queue stays in front until a task is lent"
     node.receive(Ask(1, queues[0], 1))
-    assert offered(node, 0.6) == set(queues[1 : OFFERS_PER_HANDLER + 1])
+    assert offered(node, 0.6) == set(queues[1 : LISTED_PER_HANDLER + 1])
     node.receive(Settle(1, [], [0]))
     assert queues[0] in offered(node, 0.6), "a returned task goes back to the front"
     node.state.are_limits_known = False
@@ -106,7 +106,7 @@ def test_the_tasks_of_a_silent_borrower_are_taken_back_and_claimed() -> None:
     node.run(SILENCE_S - 0.5)
     node.receive(Holding([1]))
     node.run(SILENCE_S - 0.5)
-    assert not node.queues.waiting()
+    assert not node.queues.own.waiting()
     node.run(1)
     node.receive(Settle(1, [0, 1], []))
     [delivered] = only(Deliver, node.dispatch(2))
@@ -139,7 +139,7 @@ def test_returned_tasks_are_reported_again_while_the_rest_of_the_loan_runs() -> 
     [delivered] = only(
         Deliver, node.receive(Loan(1, 0, TOPIC, 0, [7, 8], [encode_key(8), encode_key(9)], [b"a", b"b"]))
     )
-    node.queues.give_back(delivered.records.origin, [8])
+    node.queues.own.give_back(delivered.records.origin, [8])
     node.run(0.1)
     assert Settle(1, [], [8]) in sent(node.run(1))
 
@@ -187,11 +187,11 @@ def test_no_sequence_of_messages_loses_a_task_or_leaks_a_count(messages: list[by
             reported.update(message.finished)
         instructions = node.dispatch(2) + node.queues.receive("peer", data, *node.time, may_lend=True)
         for each in only(Deliver, node.answer_rereads(instructions) + node.run(0.1)):
-            node.queues.give_back(each.records.origin, each.records.offsets)
+            node.queues.own.give_back(each.records.origin, each.records.offsets)
     node.run(2 * SILENCE_S, 0.5)
     [count] = node.queues.summary.counts or [None]
     assert (count.waiting if count else 0) >= len(set(range(5)) - reported)
     assert count is None or count.dispatched == count.parked == 0
     assert not any(
-        (node.queues._parts.in_flight._tasks, node.queues._parts.outgoing._keys, node.queues._parts.incoming.loans())
+        (node.queues.own.in_flight._tasks, node.queues._parts.outgoing._keys, node.queues.own.incoming.loans())
     )

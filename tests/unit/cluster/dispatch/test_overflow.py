@@ -22,7 +22,7 @@ def crowded(tasks_of_the_first=1):
 def serve(node, rounds):
     for _ in range(rounds):
         for each in only(Deliver, node.dispatch(100)):
-            node.queues.complete(each.records.origin, each.records.offsets)
+            node.queues.own.complete(each.records.origin, each.records.offsets)
             yield each.records.origin.queue.tenant
         node.run(0.1)
 

@@ -186,7 +186,7 @@ def granted(node: OneNode, slots: int) -> list[Deliver]:
     while requests := only(RequestPermits, node.answer_rereads(node.queues.turn(*node.time, is_connected=True))):
         [(number, command)] = requests
         assert len(msgpack.packb(command)) < 50_000
-        found += node.queues.permits_answered(number, ledger.apply(command), node.now)
+        found += node.queues.own.permits_answered(number, ledger.apply(command), node.now)
     return only(Deliver, found)
 
 
@@ -273,7 +273,7 @@ def test_a_full_shared_limit_has_one_place_however_many_tenants_wait() -> None:
         node.submit(A._replace(tenant=f"t{tenant}"))
     assert len(granted(node, 1000) + granted(node, 1000)) == 10
     assert len(node.state.permits.account.table.usage("60:limit:permits-tokens").line) == 1
-    assert node.queues.waiting() == {("a", ""): 1}, "no pool grows for them"
+    assert node.queues.own.waiting() == {("a", ""): 1}, "no pool grows for them"
 
 
 def test_the_requests_of_many_tenants_are_split_into_commands_that_the_ledger_accepts() -> None:
@@ -294,7 +294,7 @@ def test_the_priorities_share_a_full_limit_as_they_share_the_workers(concurrency
             running += [(records.origin, [offset]) for offset in records.offsets]
             started[records.origin.queue.priority] += len(records.offsets)
         if running:
-            node.queues.complete(*running.pop(0))
+            node.queues.own.complete(*running.pop(0))
     assert 0.08 < started["low"] / started.total() < 0.15
 
 
@@ -317,7 +317,7 @@ def test_records_with_invalid_keys_return_their_units() -> None:
     node.append([(b"one", value), (b"other", value)])
     for _ in range(10):
         for delivered in granted(node, 5):
-            node.queues.complete(delivered.records.origin, delivered.records.offsets)
+            node.queues.own.complete(delivered.records.origin, delivered.records.offsets)
         node.now += 1
     assert node.queues.open_offsets("", "") == {}
     assert (len(node.state.permits), node.state.permits.account.table.sessions()) == (0, [])

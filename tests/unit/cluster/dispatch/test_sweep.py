@@ -25,9 +25,9 @@ def discarded(node: OneNode, seconds: float) -> list[tuple[str, list[int]]]:
 
 def finish_megabytes(node: OneNode, count: int) -> None:
     node.submit(B, 2 * count, size=1 << 19)
-    while node.queues.waiting()[B[:2]]:
+    while node.queues.own.waiting()[B[:2]]:
         for each in only(Deliver, node.dispatch(100)):
-            node.queues.complete(each.records.origin, each.records.offsets)
+            node.queues.own.complete(each.records.origin, each.records.offsets)
         node.run(0.1)
 
 
@@ -138,7 +138,7 @@ def test_a_copy_that_kafka_refuses_does_not_stop_later_sweeps_and_ends_with_its_
     assert [each.outcome for each in only(Discard, later)] == ["expired"]
     assert not only(Copy, later)
     assert node.queues.needs_copy(refused, 0)
-    node.queues.complete(refused.origin, refused.offsets)
+    node.queues.own.complete(refused.origin, refused.offsets)
     assert not node.queues.needs_copy(refused, 0)
 
 
@@ -159,7 +159,7 @@ def test_a_backlog_that_drains_slowly_is_not_copied_forward() -> None:
     node.submit(A, 50_000)
     for _ in range(1800):  # an hour
         for each in only(Deliver, node.dispatch(1)):
-            node.queues.complete(each.records.origin, each.records.offsets)
+            node.queues.own.complete(each.records.origin, each.records.offsets)
         found = node.run(2, step_s=1)
         assert not only(Copy, found)
         for checkpoint in filter(None, (each.checkpoint for each in only(Progress, found))):
@@ -202,7 +202,7 @@ def test_the_copy_of_a_running_task_is_held_until_the_run_ends() -> None:
     node.queues.copied(copy, [0])
     assert not node.dispatch(1)
     node.state.in_flight.clear()
-    node.queues.give_back(running.records.origin, [0])
+    node.queues.own.give_back(running.records.origin, [0])
     node.run(0.1)
     offsets = [each.records.offsets for _ in range(2) for each in only(Deliver, node.run(0.1) + node.dispatch(5))]
     assert offsets == [[41]]
@@ -253,7 +253,7 @@ def test_a_new_task_does_not_wait_behind_a_purged_backlog() -> None:
     for _ in range(40):
         for each in only(Discard, instructions):
             ended += each.records.offsets
-            node.queues.complete(each.records.origin, each.records.offsets)
+            node.queues.own.complete(each.records.origin, each.records.offsets)
         instructions = node.run(0.1)
     assert sorted(ended) == list(range(30_000))
-    assert node.queues.waiting()[A[:2]] == 150
+    assert node.queues.own.waiting()[A[:2]] == 150

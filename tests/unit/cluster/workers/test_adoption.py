@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from quorate.cluster.node.workers.adoption import AdoptedRun, Ticket, open_ticket, plan_adoption, seal_ticket
+from quorate.cluster.node.flow.adoption import AdoptedRun, Ticket, open_ticket, plan_adoption, seal_ticket
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.workers.protocol import Held
 from quorate.consensus import operations

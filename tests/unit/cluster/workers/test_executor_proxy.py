@@ -6,12 +6,12 @@ import math
 
 import pytest
 
+from quorate.cluster.node.flow.adoption import Ticket, open_ticket
 from quorate.cluster.node.flow.inbox import Acknowledgments, DoneKeys, FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.lifecycle.events import RunAdopted, SessionOpened
 from quorate.cluster.node.lifecycle.live_task import Record, Terms
 from quorate.cluster.node.lifecycle.task_life import TaskLife
-from quorate.cluster.node.workers.adoption import Ticket, open_ticket
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
@@ -37,7 +37,7 @@ TASK = Task(1, 1, 1, "send", b"")
 
 
 class Host:
-    """A proxy whose agent has claimed key 1."""
+    """A proxy whose host has claimed key 1."""
 
     def __init__(self):
         self.inbox, self.reports, self.sent = FlowInbox(), TaskReports(), []

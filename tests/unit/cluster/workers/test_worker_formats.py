@@ -12,8 +12,8 @@ from typing import get_args
 
 import pytest
 
+from quorate.cluster.node.flow.adoption import Ticket, open_ticket
 from quorate.cluster.node.members.workers_table import WorkersTable
-from quorate.cluster.node.workers.adoption import Ticket, open_ticket
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.workers import protocol as p
 from quorate.cluster.values.workers.manifest import decode_manifest

@@ -1,4 +1,4 @@
-"""The parts that a host runs for one connection of a worker."""
+"""One connection of a worker, as its node sees it: a session, a capacity and the messages that change them."""
 
 from __future__ import annotations
 
@@ -10,13 +10,16 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 
 from quorate.cluster.clocks import wall_clock_ms
-from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
-from quorate.cluster.node.flow.flow_thread import LeaderContact
-from quorate.cluster.node.flow.inbox import FlowInbox
+from quorate.cluster.node.flow.adoption import AdoptedRun
+from quorate.cluster.node.flow.executor_flow import LeaderContact
+from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.inbox import FlowInbox, WorkerInbox
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.flow.task_reports import TaskReports
+from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
+from quorate.cluster.node.flow.worker_flow import WorkerFlow
 from quorate.cluster.node.handlers.labels import ClusterLabels
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.interfaces import Links
@@ -28,11 +31,8 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
-from quorate.cluster.node.workers.adoption import AdoptedRun
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
-from quorate.cluster.node.workers.loan_router import LoanRouter
-from quorate.cluster.node.workers.worker_flow import WorkerFlow
 from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.settings import NodeSettings
@@ -51,13 +51,13 @@ _log = logging.getLogger(__name__)
 
 
 class Host(NamedTuple):
-    """The parts of a node that its agents share."""
+    """The parts of a node that its workers share."""
 
     context: NodeContext
-    router: LoanRouter
+    flow: FlowThread
+    inbox: FlowInbox
     reports: TaskReports
     totals: WorkerTotals
-    scanner: LogScanner
     producer: TaskProducer
     contact: LeaderContact
     loss: LedgerLoss
@@ -75,8 +75,8 @@ class Attachment(NamedTuple):
 
 
 @dataclass(slots=True, kw_only=True)
-class _AgentContext:
-    """The `FlowContext` of an agent."""
+class _WorkerContext:
+    """The `FlowContext` of a worker."""
 
     settings: NodeSettings
     timings: Timings
@@ -95,13 +95,13 @@ class _AgentContext:
     failed: Failed
 
 
-class Agent:
-    """Works for one worker until it has attached elsewhere, or its session has ended.
+class ConnectedWorker:
+    """A worker, until it has attached elsewhere or its session has ended.
 
-    An agent outlives its connection, so that it records the outcomes that it has and acknowledges cancellations.
+    This outlives the connection, so that the node records the outcomes that it has and acknowledges cancellations.
 
     Attributes:
-        is_broken: Whether one of its threads has died. That ends only this agent.
+        is_broken: Whether the work for it has raised an exception. That ends only its connection.
     """
 
     def __init__(self, host: Host, attachment: Attachment, connection: Connection) -> None:
@@ -112,19 +112,19 @@ class Agent:
         self.is_broken = self.is_leaving = self._has_said_goodbye = False
         self._beats: deque[tuple[int, float]] = deque(maxlen=1)
         self.load = WorkerLoad(self.handlers, host.totals)
-        self.inbox = FlowInbox()
+        self.inbox = WorkerInbox(host.inbox.wake)
         self.history = HistoryBuffer(is_enabled=node.settings.history_mb > 0)
         self.executor = ExecutorProxy(self.handlers, self.registration.seal, connection, self.inbox, host.reports)
         self._host = host
         self._connection = connection
         self._attachment = attachment._replace(runs=())
         self._labels: Sequence[Label] | None = None
-        context = _AgentContext(
+        context = _WorkerContext(
             settings=replace(node.settings, name=hello.name, listen=f"worker-{self.registration.session}"),
             timings=node.timings,
             ledger=self._ledger,
             executor=self.executor,
-            links=host.router.for_agents,
+            links=node.links,
             has_worker=lambda _: False,
             directory=node.others.directory_with_own,
             limits=node.limits,
@@ -136,12 +136,15 @@ class Agent:
             result_floor=node.result_floor,
             failed=self._failed,
         )
-        parts = host.scanner, host.producer, self.inbox, self.history
-        self.flow = WorkerFlow(context, *parts, proxy=self.executor, router=host.router, adopted=attachment.runs)
-        self.flow.adopt_interrupted(hello.interrupted)
-        self.flow.lose_ledger(host.loss)
+        shared = host.flow.shared
+        tasks = TasksInFlight(context, host.producer, self.inbox, self.history, host.flow.in_flight, shared.waits)
+        tasks.adopt_interrupted(hello.interrupted)
+        tasks.life.lose_ledger(host.loss)
+        self.executor.life = tasks.life
+        self.executor.adopt(run.ticket for run in attachment.runs)
+        self.flow = WorkerFlow(context, shared, tasks, self.inbox, proxy=self.executor, adopted=attachment.runs)
+        self.flow.contact = self
         self.flow.heard_s = time.monotonic()
-        self.has_seen = self.flow.has_seen
         self._limits = ExecutorLimits()
         self._shares = SharedTotals(self._limits, self._ledger, self.executor, self.flow, failed=self._failed)
         adopted = [run.ticket.key for run in attachment.runs]
@@ -153,19 +156,17 @@ class Agent:
             self._leave()
         self._limits.apply(self.executor, self._host.context.limits.table.state)
         self.follow_cluster()
-        self._host.router.add(self.flow.first_number, self)
-        self.flow.start(None, self)
+        self._host.flow.add(self.flow)
 
-    def stop(self, why: str) -> None:
+    def stop(self, why: str, *, may_be_running: bool) -> None:
         if self._has_said_goodbye:
             self._connection.finish()
         self._connection.close(why)
-        self._host.router.remove(self.flow.first_number)
+        self.flow.end(may_be_running=may_be_running)
         self._shares.stop()
-        self.flow.stop()
 
     def _failed(self, error: BaseException) -> None:
-        _log.error("worker_agent_broke worker=%s", self.name, exc_info=error)
+        _log.error("worker_flow_broke worker=%s", self.name, exc_info=error)
         self.is_broken = True
 
     @property
@@ -184,10 +185,6 @@ class Agent:
     @property
     def is_cut_off(self) -> bool:
         return self._host.contact.is_cut_off or self.is_silent or time.monotonic() >= self._ledger.leased_until_s
-
-    @property
-    def task_count(self) -> int:
-        return len(self.executor)
 
     def follow_cluster(self) -> None:
         """Pass on the operators' limits and the cluster's labels, if they have changed."""
@@ -245,7 +242,7 @@ class Agent:
         self._leave()
         self.flow.await_outcomes(GOODBYE_S)
         self.executor.return_all()
-        if self.flow.drain(GOODBYE_S):
+        if self.flow.await_outcomes(GOODBYE_S):
             try:
                 self._ledger.close_session(self._ledger.session, timeout_s=GOODBYE_S)
             except ConsensusError as error:
