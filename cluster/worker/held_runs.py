@@ -32,6 +32,7 @@ class _Run:
     ticket: bytes
     handler: str
     kind: str
+    needs_lease: bool
     end: Outcome | float | None = None
     is_stopped: bool = False
     has_lost_lease: bool = False
@@ -82,7 +83,7 @@ class HeldRuns:
             if task.seq in self._unfinished:
                 self._refused.append(returned(task, is_check=not ticket))
             else:
-                self._runs[task.seq] = _Run(ticket, task.handler, task.kind)
+                self._runs[task.seq] = _Run(ticket, task.handler, task.kind, bool(task.lease))
                 self._unfinished.add(task.seq)
                 accepted.append(task)
         return accepted
@@ -123,8 +124,9 @@ class HeldRuns:
                     self.interrupted.append(key)
 
     def lose_lease(self) -> list[int]:
-        """Return the runs to stop because the lease is about to end. Each is returned once."""
-        keys = [key for key in self._unfinished if (run := self._runs.get(key)) and run.ticket and not run.is_stopped]
+        """Return the runs to stop because they need the lease, which is about to end. Each is returned once."""
+        runs = ((key, run) for key in self._unfinished if (run := self._runs.get(key)))
+        keys = [key for key, run in runs if run.ticket and run.needs_lease and not run.is_stopped]
         for key in keys:
             self._runs[key].is_stopped = self._runs[key].has_lost_lease = True
         return keys

@@ -22,7 +22,7 @@ from quorate.cluster.worker.health import HandedBack
 from quorate.cluster.worker.held_runs import HeldRuns, returned
 from quorate.cluster.worker.interface import WorkerExecutor
 from quorate.cluster.worker.rooms import Rooms
-from quorate.executor import ExecutorFull, ExecutorStopped, Outcome, Progress, Status, Task
+from quorate.executor import ExecutorFull, ExecutorStopped, Lane, Outcome, Progress, Status, Task
 
 BEATS_MAX = 50  # an older one would give a lease that has ended
 LOOK_S = 0.1  # under a backlog, the room is examined this often, because the executor does not report every change
@@ -232,10 +232,16 @@ class WorkerSession:
             self.executor.hold(self.number, until_s)
 
     def watch_lease(self) -> float:
-        """Interrupt the runs if the lease is about to end. Return the seconds until that may next be necessary."""
+        """If the lease is about to end, return the queued tasks and interrupt the runs that need it.
+
+        Return the seconds until that may next be necessary.
+        """
         with self.changed:
             if (left_s := self._leased_until_s - LEASE_MARGIN_S - time.monotonic()) > 0:
                 return left_s
+            if self.runs.has_unfinished:
+                with suppress(ExecutorStopped):
+                    self.executor.return_queued(lanes=list(Lane))
             if keys := self.runs.lose_lease():
                 _log.warning(
                     "lease_ending tasks=%d: interrupting them, because no node has renewed the lease", len(keys)

@@ -203,7 +203,7 @@ class Worker:
             version = metadata.version("quorate")
             identity = protocol.PROTOCOL, self._name, version, self._secret, self._epoch
             hello = protocol.Hello(
-                *identity, manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted]
+                *identity, manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted], protocol.REVISION
             )
             connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic(), [hello, *held])
             connection.call = work(self._frames(connection), metadata=self._access.headers())

@@ -62,6 +62,7 @@ class Guest:
     Attributes:
         site: Its latest flow on a host.
         records: The record of each task that it was given.
+        claims: The session that had claimed each task when it was given, or 0.
         cut_until_s: It reaches no node until then.
         answer_delay_s: How much longer than usual the messages of its hosts take.
         loses_welcome: Whether the connection breaks instead of delivering the next `Welcome`.
@@ -76,6 +77,7 @@ class Guest:
         self.is_stopping = self.loses_welcome = self._has_stopped_executor = False
         self.cut_until_s = self.answer_delay_s = 0.0
         self.records: dict[int, Record] = {}
+        self.claims: dict[int, int] = {}
         self.link: Link | None = None
         self.state = WorkerSession(partial(GuestWorkers, world, self))
         self.workers: Any = self.state.executor
@@ -84,6 +86,7 @@ class Guest:
         self._next_host = world.chance.randrange(world.scenario.nodes)
         self._send_s = self._beat_s = float("inf")
         self._failures = 0
+        self.revision = 0 if world.scenario.seed % 7 == 6 else protocol.REVISION  # as a worker of 0.7 is treated
         world.after(START_S, self._connect, self)
         self._beat_in(START_S)
 
@@ -121,8 +124,7 @@ class Guest:
         return self.records[key]
 
     def claim_of(self, task: Task) -> int:
-        assert task.lease, "every task on a guest is claimed"
-        return task.lease
+        return self.claims[task.key]
 
     def leftovers(self) -> dict[str, Any]:
         runs = self.state.runs
@@ -164,7 +166,12 @@ class Guest:
         identity = protocol.PROTOCOL, self.name, "simulated", self._secret, self._epoch
         interrupted = [*self.state.runs.interrupted]
         link.up.send(
-            [protocol.Hello(*identity, self._manifest.digest, len(held), self.is_stopping, interrupted), *held]
+            [
+                protocol.Hello(
+                    *identity, self._manifest.digest, len(held), self.is_stopping, interrupted, self.revision
+                ),
+                *held,
+            ]
         )
 
     def _detach(self, link: Link) -> None:

@@ -12,6 +12,8 @@ if TYPE_CHECKING:
     from tests.dispatch.world import World
 
 SINGLE_LOSSES = (*FAULTS, *ONE_WAY_CUTS, *LINK_FAULTS, "restart")
+HOST_LOSSES = (*FAULTS, *ONE_WAY_CUTS)
+CLAIMED_WITHIN_S, LEDGER_DELAYS = 0.4, 3  # a run that lasts this long has a claim
 APART_S = 20.0  # by then, every fault is over and the guests have moved
 
 
@@ -22,12 +24,15 @@ class GuestChecker:
         self._world, self._violation = world, violation
         self._are_healthy = world.scenario.nodes > 1 and not world.scenario.loss
         self._lost_s = -APART_S
+        self._has_lost_host = False
         self._succeeded: set[int] = set()
+        self._unclaimed_s: dict[int, float] = {}  # when each run started that had no claim then
 
     def acted(self, action: str) -> None:
         if action in SINGLE_LOSSES:
             self._are_healthy &= self._world.now >= self._lost_s + APART_S
             self._lost_s = self._world.now
+            self._has_lost_host |= action in HOST_LOSSES
         elif action in (*CLUSTER_FAULTS, *GUEST_FAULTS, *RECOVERIES):
             self.lose_health()
 
@@ -42,15 +47,24 @@ class GuestChecker:
         self._world.invariants.checks["guest survived a loss"] += self._are_healthy and self._lost_s >= 0
         self._succeeded.add(key)
 
-    def started_with_claim(self, key: int) -> None:
-        if self._are_healthy and key in self._succeeded:
+    def started(self, key: int, *, is_claimed: bool) -> None:
+        if not is_claimed:
+            self._unclaimed_s.setdefault(key, self._world.now)
+        if self._are_healthy and key in self._succeeded and not self._may_repeat(key):
             raise self._violation(f"restarted on a healthy guest: key {key} has already succeeded")
+
+    def _may_repeat(self, key: int) -> bool:
+        """A host that is lost may not have claimed the runs that were short, or had only just started."""
+        if not (self._has_lost_host and key in self._unclaimed_s):
+            return False
+        within_s = CLAIMED_WITHIN_S + LEDGER_DELAYS * self._world.scenario.lag_s
+        return self._world.submits[key].run_s < within_s or self._unclaimed_s[key] > self._lost_s - within_s
 
     def interrupted(self, guest: Guest, keys: Collection[int]) -> None:
         world = self._world
         for key in set(keys).intersection(guest.workers.running) if self._are_healthy else ():
             is_unwanted = key in world.invariants.cancelled or key in world.ledger.cancels.state.unwanted
-            if not (is_unwanted or world.invariants.is_finished(key)):
+            if not (is_unwanted or self._may_repeat(key) or world.invariants.is_finished(key)):
                 raise self._violation(f"restarted on a healthy guest: key {key} is interrupted on {guest.name}")
 
     def gave_up(self, guest: Guest) -> None:

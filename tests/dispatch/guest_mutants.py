@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 from quorate.cluster.node.dispatch.feed import WorkerFeed
+from quorate.cluster.node.flow import worker_flow
 from quorate.cluster.node.flow.adoption import plan_adoption
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.lifecycle.steps import Steps
@@ -22,7 +24,7 @@ from tests.dispatch.quotas import BANK
 from tests.dispatch.scenario import ONCE, PLAIN, POISON, Change, Scenario, Submit, Trap
 
 _apply, _take_reports, _renew = WorkersTable.apply, HeldRuns.take_reports, WorkerSession._renew
-_adopted = HeldRuns.adopted
+_adopted, _acknowledge = HeldRuns.adopted, Steps.acknowledge
 
 
 def _moving_at(point: str, action: str, run_s: float = 1.0, lag_s: float = 0.01) -> Callable[[int], Scenario]:
@@ -44,12 +46,27 @@ def _reading_its_lease_late(seed: int) -> Scenario:
     """Return guests of which one is paused with a renewal on its way, and is cut off as soon as it has read that."""
     paused_s = 2.0 + seed % 10 / 10
     changes = [Change(paused_s, "pause_guest"), *(Change(paused_s + at_s, "cut_guest") for at_s in (6.001, 12.0))]
-    tasks = [Submit(PLAIN, 0.5, run_s=20.0, is_stubborn=True)] * 2
-    return on_one_guest(seed, *tasks, guests=2, changes=changes, guest_absences_s=[6.0])
+    tasks = [Submit(PLAIN, 0.5, run_s=20.0, is_stubborn=True, order=order) for order in (1, 2)]
+    return on_one_guest(seed, *tasks, guests=2, partitions=2, changes=changes, guest_absences_s=[6.0])
 
 
 def _losing_the_host(seed: int) -> Scenario:
     return on_one_guest(seed, Submit(ONCE, 0.5, run_s=12.0), traps=[Trap("begun", "pause")], absences_s=[14.0])
+
+
+def _losing_the_host_later(seed: int) -> Scenario:
+    """Return a guest whose host is suspended under a long run."""
+    changes = [Change(2.0, "pause", seed % 2)]
+    return on_one_guest(seed, Submit(PLAIN, 0.5, run_s=12.0), changes=changes, absences_s=[14.0], guests=2)
+
+
+def _moving_without_a_claim(seed: int) -> Scenario:
+    return on_one_guest(seed, Submit(PLAIN, 2.0, run_s=3.0), traps=[Trap("begun", "move")])
+
+
+def _cut_off_for_a_while(seed: int) -> Scenario:
+    task = Submit(PLAIN, 0.5, run_s=20.0, guarantee="at-most-once")
+    return on_one_guest(seed, task, changes=[Change(3.0, "cut_guest")], guest_absences_s=[9.0])
 
 
 def _dying(seed: int) -> Scenario:
@@ -92,8 +109,14 @@ def _adopt_without_acknowledgments(self: HeldRuns, keys: Sequence[int]) -> list[
     return orphans
 
 
+def _acknowledge_only_a_claim(self: Steps, task: Any, _: None) -> None:
+    if task.attempt:
+        _acknowledge(self, task, None)
+
+
 def _acknowledge_only_in_the_ledger(self: Steps, task: Any, _: None) -> None:
-    self.out.acknowledgments.append((task.key, task.attempt))
+    self.claim_run(task)
+    self.out.acknowledgments.append((task.key, task.attempt or 1))
 
 
 REPEATED = "acknowledged run repeated"
@@ -106,12 +129,22 @@ GUEST_MUTANTS = {
         (hosted_workers, "plan_adoption", _release_nothing), "idle wait", _moving_at("before-run", "move")
     ),
     "a-held-run-is-released": Mutant(
-        (hosted_workers, "plan_adoption", lambda _, *rest: plan_adoption([], *rest)),
+        (hosted_workers, "plan_adoption", lambda _, *rest: plan_adoption({}, *rest)),
         RESTARTED,
         _moving_at("begun", "move"),
     ),
     "an-outcome-is-forgotten-before-it-is-settled": Mutant(
         (HeldRuns, "take_reports", _forget_when_reported), RESTARTED, _moving_before_the_mark
+    ),
+    "a-long-run-is-never-claimed": Mutant((worker_flow, "CLAIM_AFTER_S", 99.0), RESTARTED, _losing_the_host_later),
+    "the-next-host-does-not-claim": Mutant(
+        (hosted_workers, "missing_claims", lambda *_: []), RESTARTED, _moving_without_a_claim
+    ),
+    "an-acknowledgment-is-no-claim": Mutant(
+        (Steps, "acknowledge", _acknowledge_only_a_claim), REPEATED, _acknowledged(Change(12.0, "crash_guest"))
+    ),
+    "a-lease-stops-every-run": Mutant(
+        (Steps, "_needs_lease", lambda *_: True), "stopped without need", _cut_off_for_a_while
     ),
     "permits-are-not-taken-over": Mutant(
         (TaskPermits, "adopt", lambda *_: None), "limit exceeded", _moving_under_a_limit
@@ -123,7 +156,11 @@ GUEST_MUTANTS = {
     ),
     "a-guest-stays-with-a-silent-host": Mutant((worker, "PATIENCE", 1.0), RESTARTED, _losing_the_host),
     "a-silent-guest-gets-tasks": Mutant((connected_worker, "SILENT_BEATS", 99), "started late", _dying),
-    "a-dead-guest-keeps-its-records": Mutant((WorkerFeed, "close", lambda *_: None), "idle wait", _dying),
+    "a-dead-guest-keeps-its-records": Mutant(
+        (WorkerFeed, "close", lambda *_: None),
+        "idle wait",
+        lambda seed: replace(_dying(seed), has_real_thresholds=True),
+    ),
     "a-host-clears-the-task-that-killed-its-guest": Mutant(
         (TasksInFlight, "worker_heard", lambda *_: None), "deaths not counted", _poisoned
     ),

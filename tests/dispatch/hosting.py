@@ -238,4 +238,6 @@ class GuestSite(FlowSite):
         self._world.step(self)
         if self._link is self.guest.link:
             self.guest.records |= {task.key: self.life.record(task.key) for task in tasks}
+            claims = {task.key: self.life.claim_of(task.key) for task in tasks}
+            self.guest.claims |= {key: attempt and session for key, (attempt, session) in claims.items()}
         self._offer(tasks)

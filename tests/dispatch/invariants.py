@@ -49,7 +49,7 @@ class Violation(Exception):
 
 
 class Run(NamedTuple):
-    """`lease` is 0 if the run started without a claim."""
+    """`lease` is 0 unless the run started with a claim, and must not overlap with another."""
 
     key: int
     node: Node
@@ -146,18 +146,24 @@ class Invariants:
             raise Violation(f"batch too large: {len(tasks)} tasks of {declared.name}")
         for task in tasks:
             claim, envelope = node.claim_of(task), decode_envelope(node.record(task.key).value)
+            lease = claim if self.guarantee(task.key) is Guarantee.EXACTLY_ONCE or envelope.order else 0
+            if task.lease and not (lease or self._may_have_permit(task) or (node.is_guest and not node.revision)):
+                raise Violation(f"stopped without need: key {task.key} would end with the lease of {node.name}")
             if claim:
-                self._check_claim(task)
-                self.guests.started_with_claim(task.key)
+                self._check_claim(task, lease)
+            self.guests.started(task.key, is_claimed=bool(claim))
             if fault := self.dependencies.fault_at_start(task.key, task.after, envelope):
                 raise Violation(fault)
             self.successes.started(task.key)
-            self.runs.append(Run(task.key, node, claim))
+            self.runs.append(Run(task.key, node, lease))
             self._world.debouncing.started(task.key, envelope)
             self.started(node, task.key, envelope.after)
 
-    def _check_claim(self, task: Task) -> None:
-        if any(run.key == task.key and run.lease for run in self.runs):
+    def _may_have_permit(self, task: Task) -> bool:
+        return bool(self._world.handlers[task.handler].limits or self._world.submits[task.key].tenant)
+
+    def _check_claim(self, task: Task, lease: int) -> None:
+        if lease and any(run.key == task.key and run.lease for run in self.runs):
             raise Violation(f"two claimed runs: key {task.key}")
         if (task.key, task.attempt) in self._attempts:
             raise Violation(f"attempt started twice: key {task.key}, attempt {task.attempt}")

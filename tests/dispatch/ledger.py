@@ -312,5 +312,9 @@ class GuestReplica(Replica):
         self._world.invariants.checks["unreported claim released"] += len(pairs)
         return self._world.blocking.result(self._member.submit(operations.release(pairs), self), timeout_s)
 
+    def claim(self, pairs, timeout_s):
+        self._world.invariants.checks["run claimed by its next host"] += len(pairs)
+        return self._world.blocking.result(self._member.submit(operations.claim(pairs), self), timeout_s)
+
     def close_session(self, session: int, timeout_s: float) -> Any:
         return self._world.blocking.result(self._member.submit(operations.close_session(session), self), timeout_s)

@@ -131,7 +131,7 @@ def _overtake_failed(self: Ordering, listed: KeyList) -> int:
 
 def _finish_sorted(self: Index, overflow: Any, wanted: Any, *rest: Any, sort: Any = Index.sort_overflow) -> None:
     sort(self, overflow, wanted, *rest)
-    self.partitions[overflow.tasks.origin.assignment].open -= wanted
+    self.partitions[overflow.origin.assignment].open -= wanted
 
 
 EARLY, TWICE = "committed too early", "started twice"

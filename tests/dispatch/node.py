@@ -134,7 +134,8 @@ class Node(FlowSite):
 
     def claim_of(self, task: Task) -> int:
         """Return the session that has claimed this run, or 0."""
-        return task.lease if self.life.claim_of(task.key)[0] == task.attempt else 0
+        attempt, session = self.life.claim_of(task.key)
+        return session if attempt == task.attempt and self.life.record(task.key).needs_claim else 0
 
     def leftovers(self) -> dict[str, Any]:
         parts = self.thread._queues._parts

@@ -12,6 +12,7 @@ from collections.abc import Hashable, Iterator
 from typing import TYPE_CHECKING
 
 from quorate.cluster.node.dispatch.loans.loan_messages import SILENCE_S
+from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR
 from quorate.cluster.node.load.backlog_counts import BacklogCounter, NodeLoad
 from quorate.cluster.node.members.node_news import NodeNews, decode_news, encode_news
 from quorate.cluster.node.permits.needs import needs_of
@@ -177,7 +178,7 @@ class Progress:
         return bool(world.handlers[task.handler].batch and failures[key]) and any(
             run.key != key
             and failures[run.key]
-            and run.node.flow.tasks.is_task_running(key)
+            and run.node.life.state(key) in IN_EXECUTOR
             and run.key in world.submits
             for run in world.invariants.runs
         )

@@ -2,7 +2,7 @@
 
 Celery cannot be relied on to stop a task, because a pool may be unable to, or its main process may be busy. The
 connector therefore kills the process of a task that outlasts its interruption, and even Celery's main process if a task
-in it would outlast the lease.
+in it would outlast a lease that it needs.
 """
 
 from __future__ import annotations
@@ -162,7 +162,7 @@ class CeleryExecutor:
         for delivery in deliveries:
             is_in_celery = delivery.pid == self._celery_pid
             is_unreported = is_closed and not (is_in_celery and is_celery_alive)
-            has_lapsed = delivery.task.lease != lease or now >= until_s - KILL_AFTER_S
+            has_lapsed = delivery.task.lease and (delivery.task.lease != lease or now >= until_s - KILL_AFTER_S)
             if has_lapsed or is_unreported or (now >= delivery.kill_at_s and not is_in_celery):
                 self._kill(delivery)
             if is_unreported:

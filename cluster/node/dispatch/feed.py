@@ -243,7 +243,6 @@ class WorkerFeed(Feed):
     def instruct(self, instruction: Instruction) -> None:
         if type(instruction) is Deliver:
             self._track(instruction.records)
-            instruction = Deliver(instruction.records._replace(must_claim=True), instruction.claims)
         self._out.append(instruction)
 
     def consider(self, queues: Iterable[QueueId]) -> bool:

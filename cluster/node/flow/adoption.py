@@ -9,13 +9,15 @@ The worker's claims can be in three states:
 - It has a ticket for the claim. The run is *adopted*, and goes on as if this host had started it.
 - It has none, so the task never reached it. The claim is released.
 - Its ticket has no claim any more, because the outcome was recorded or the task was taken over. It drops the run.
+
+A run that started without a claim may still have none. The new host first asks for those claims.
 """
 
 from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 import msgpack
@@ -30,11 +32,14 @@ SIGNATURE_BYTES = 16
 
 
 class Ticket(NamedTuple):
+    """Without `is_claimed`, the run started without a claim, and `attempt` is the one that a later claim should get."""
+
     key: int
     attempt: int
     session: int
     queue: QueueId
     value: bytes
+    is_claimed: bool = True
 
 
 class AdoptedRun(NamedTuple):
@@ -67,19 +72,35 @@ def open_ticket(sealed: bytes, seal: bytes) -> Ticket | None:
     signature, body = sealed[:SIGNATURE_BYTES], sealed[SIGNATURE_BYTES:]
     if not hmac.compare_digest(signature, _signature(body, seal)):
         return None
-    key, attempt, session, queue, value, *_ = msgpack.unpackb(body)
-    return Ticket(key, attempt, session, decode_queue(queue), value)
+    key, attempt, session, queue, value, *more = msgpack.unpackb(body)
+    return Ticket(key, attempt, session, decode_queue(queue), value, *more[:1])
 
 
-def plan_adoption(held: Iterable[Held], seal: bytes, session: int, ledger: Claims) -> Adoption:
+Shown = Mapping[int, tuple[Ticket, Held]]
+
+
+def open_tickets(held: Iterable[Held], seal: bytes) -> Shown:
+    """Return the runs that have a valid ticket, by key."""
+    return {ticket.key: (ticket, each) for each in held if (ticket := open_ticket(each.ticket, seal)) is not None}
+
+
+def missing_claims(shown: Shown, ledger: Claims) -> list[Pair]:
+    """Return the claims to ask for before `plan_adoption`. The ledger refuses those of tasks that have finished."""
+    keys = [key for key, (ticket, _) in shown.items() if not ticket.is_claimed]
+    claimed = {claim.key for claim in ledger.claims_among(keys)}
+    return [(key, 0) for key in keys if key not in claimed]
+
+
+def plan_adoption(shown: Shown, session: int, ledger: Claims) -> Adoption:
     """Compare a worker's runs with the ledger, which must have applied the `attach` that fences its previous host.
 
     A run from the worker's previous, closed session is adopted too, so that a success is not repeated.
     """
-    shown = {ticket.key: (ticket, each) for each in held if (ticket := open_ticket(each.ticket, seal)) is not None}
     runs: dict[int, AdoptedRun] = {}
     for claim in ledger.claims_among(list(shown)):
         ticket, each = shown[claim.key]
+        if not ticket.is_claimed and not claim.after and claim.session in (ticket.session, session):
+            ticket = ticket._replace(attempt=claim.attempt, session=claim.session)
         if claim.state is ClaimState.HELD and (claim.attempt, claim.session) == (ticket.attempt, ticket.session):
             runs[claim.key] = AdoptedRun(ticket, claim.disturbed, each.is_stopped, each.has_ended)
     unknown = (claim for claim in ledger.claims_of(session) if claim.key not in runs)

@@ -122,6 +122,9 @@ class AllInFlight:
     def __contains__(self, key: object) -> bool:
         return any(key in life for life in self.lives)
 
+    def keys(self) -> set[int]:
+        return set[int]().union(*(tuple(life.keys()) for life in self.lives))  # each copy is atomic
+
     def record(self, key: int) -> Record | None:
         return next((life.record(key) for life in self.lives if key in life), None)
 

@@ -30,12 +30,13 @@ from quorate.cluster.node.lifecycle.events import (
     Revoked,
     RunAdopted,
     RunsAcknowledged,
+    RunsLasted,
     Stopping,
     WorkerHeard,
 )
 from quorate.cluster.node.lifecycle.instructions import ReturnPermits
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
-from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR, Record, State
+from quorate.cluster.node.lifecycle.live_task import Record, State
 from quorate.cluster.node.lifecycle.record_classifier import Arrival, RecordClassifier, Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
@@ -60,7 +61,7 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the state machine to the executor, the ledger and Kafka.
 
-    Any thread may call `retried`, `died`, `is_task_running`, `envelope`, `origin`, `keys` and `can_wait`.
+    Any thread may call `retried`, `died`, `envelope`, `origin`, `keys` and `can_wait`.
 
     Attributes:
         life: The state machine.
@@ -135,9 +136,6 @@ class TasksInFlight:
         """Return the number of dead-lettered tasks by handler."""
         return Counter(dict(self._driver.failures.dead))
 
-    def is_task_running(self, key: int) -> bool:
-        return self.life.state(key) in IN_EXECUTOR
-
     def envelope(self, key: int) -> Envelope | None:
         """Return the decoded record of a task in flight, or None."""
         record = self.life.record(key)
@@ -157,6 +155,9 @@ class TasksInFlight:
 
     def acknowledged(self, keys: Sequence[int], now: float) -> None:
         self._driver.handle(RunsAcknowledged(keys=keys), now)
+
+    def lasted(self, keys: Sequence[int], now: float) -> None:
+        self._driver.handle(RunsLasted(keys=keys), now)
 
     def worker_heard(self, at_s: float, now: float) -> None:
         self._driver.handle(WorkerHeard(at_s=at_s), now)

@@ -1,4 +1,8 @@
-"""Runs tasks on a worker. It differs from the node's own executor in that it arrives with tasks, and can leave."""
+"""Runs tasks on a worker. It differs from the node's own executor in that it arrives with tasks, and can leave.
+
+A worker can also outlive its node. Only a claim then tells the partition's next owner that a task is still running. A
+run that started without one is therefore claimed once it has lasted a while, or when the worker's connection ends.
+"""
 
 from __future__ import annotations
 
@@ -17,12 +21,22 @@ from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.lifecycle.events import RecordsArrived, RunAdopted
 from quorate.cluster.values.formats.envelope import encode_key
 
+CLAIM_AFTER_S = 0.25
+CLAIM_EVERY_S = 0.1  # the least time between two groups of such claims
+
 
 class Proxy(Protocol):
     """The stand-in for the worker's executor."""
 
     def __len__(self) -> int:
         """Return the number of runs and checks whose outcomes are due."""
+
+    @property
+    def oldest_offer_s(self) -> float:
+        """When the oldest run was offered that `take_offered` has not passed yet, or infinity."""
+
+    def take_offered(self, until_s: float) -> list[int]:
+        """Return the keys of the runs that were offered by this time and have not ended. Each is returned once."""
 
     def flush(self, now: float) -> None:
         """Send the messages of this turn."""
@@ -62,7 +76,7 @@ class WorkerFlow(ExecutorFlow):
         self._proxy = proxy
         self._adopted = adopted
         self._applied_heard_s = -1.0
-        self._served_s = 0.0
+        self._served_s = self._next_claims_s = 0.0
 
     @property
     def is_taking(self) -> bool:
@@ -120,6 +134,9 @@ class WorkerFlow(ExecutorFlow):
         self.receive(now)
 
     def _finish(self, now: float, wall_ms: int, has_mark_waiters: bool) -> None:
+        if now >= self._claims_due_s():
+            self._next_claims_s = now + CLAIM_EVERY_S
+            self.tasks.lasted(self._proxy.take_offered(now if self.tasks.is_stopping else now - CLAIM_AFTER_S), now)
         self.send(now, has_mark_waiters=has_mark_waiters)
         self.execute(self.feed.turn(now, wall_ms), now)
         self.publish(now)
@@ -129,7 +146,12 @@ class WorkerFlow(ExecutorFlow):
         tick_s = (
             IDLE_TICK_S if len(self.tasks) or self.waiting or self.tasks.needs_slots or has_upkeep else QUIET_TICK_S
         )
-        self.due_s = now + self.tasks.wait_s(now, self.feed.wait_s(now, tick_s, self.may_start))
+        wait_s = self.tasks.wait_s(now, self.feed.wait_s(now, tick_s, self.may_start))
+        self.due_s = min(now + wait_s, self._claims_due_s())
+
+    def _claims_due_s(self) -> float:
+        oldest_s = self._proxy.oldest_offer_s
+        return oldest_s if self.tasks.is_stopping else max(oldest_s + CLAIM_AFTER_S, self._next_claims_s)
 
     def _deliver(self, deliveries: list[Deliver], now: float) -> None:
         if deliveries:

@@ -106,7 +106,14 @@ class PermitsGranted:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunsAcknowledged:
-    """These claimed runs have started on a worker, and must never be repeated. Send this before their outcomes."""
+    """These runs have started on a worker, and must never be repeated. Send this before their outcomes."""
+
+    keys: Sequence[int]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunsLasted:
+    """These runs on a worker may outlive this node, so any that started without a claim now needs one."""
 
     keys: Sequence[int]
 
@@ -215,6 +222,7 @@ Event = (
     | CheckAnswered
     | PermitsGranted
     | RunsAcknowledged
+    | RunsLasted
     | RunsSucceeded
     | RunsEnded
     | WriteAcked

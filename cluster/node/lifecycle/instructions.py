@@ -47,8 +47,7 @@ class Run:
     """Run these tasks, and answer with `RunsSucceeded` or `RunsEnded`.
 
     `session` is 0 unless the tasks have a claim or units of a concurrency limit. Another node may get those once the
-    lease of `session` has ended. The batch therefore carries the time until which the lease is certain to last, and
-    these rules apply:
+    lease of `session` has ended. If that would do harm, `Task.lease` is the session too, and these rules apply:
 
     - The worker checks its clock immediately before each start. After the deadline, the task does not start, and is
       reported as `Ending.RETURNED`.
@@ -179,7 +178,10 @@ class MarkUnclaimed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Acknowledge:
-    """Record that the runs of these `(key, attempt)` claims must never be repeated. No event answers this."""
+    """Record that the runs of these `(key, attempt)` claims must never be repeated. No event answers this.
+
+    Send it after any `Claim` of the same event. It has no effect unless the attempt is claimed.
+    """
 
     pairs: Sequence[Pair]
 
@@ -263,7 +265,7 @@ Instruction = (
 
 
 class InstructionBuffer:
-    """Batches the instructions for one event. No key appears in two of them, so their order does not matter."""
+    """Batches the instructions for one event. Their order matters only for `Acknowledge`."""
 
     def __init__(self) -> None:
         self.claims: list[Pair] = []
@@ -303,8 +305,6 @@ class InstructionBuffer:
             out.append(MarkClaimed(pairs=pairs, outcome=outcome))
         for outcome, unclaimed in self.unclaimed_marks.items():
             out.append(MarkUnclaimed(keys=unclaimed, outcome=outcome))
-        if self.acknowledgments:
-            out.append(Acknowledge(pairs=self.acknowledgments))
         if self.fails:
             out.append(Fail(pairs=self.fails))
         if self.completed:
@@ -314,6 +314,8 @@ class InstructionBuffer:
             )
         if self.claims:
             out.append(Claim(pairs=self.claims))
+        if self.acknowledgments:
+            out.append(Acknowledge(pairs=self.acknowledgments))
         if self.checks:
             out.append(Check(tasks=self.checks))
         if self.runs:

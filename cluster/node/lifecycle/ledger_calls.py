@@ -93,6 +93,9 @@ class CallType(NamedTuple):
 
 
 _CLAIMS = CallType(Operation.CLAIM)
+_ACKNOWLEDGMENTS = CallType(Operation.ACKNOWLEDGE)
+# A mark precedes the claim of its successor, and a claim precedes its acknowledgment.
+_ORDER = {_CLAIMS: 1, _ACKNOWLEDGMENTS: 2}
 _UNCLAIMED_SUCCESSES = CallType(Operation.MARK_UNCLAIMED, "done")  # the marks of tasks that succeeded without a claim
 
 
@@ -140,7 +143,8 @@ class LedgerCalls:
             case Claim(pairs=pairs):
                 self._enqueue(_CLAIMS, pairs)
             case Acknowledge(pairs=pairs):
-                self._enqueue(CallType(Operation.ACKNOWLEDGE), pairs)
+                if unrecorded := [pair for pair in pairs if not self._is_acknowledged(*pair)]:
+                    self._enqueue(_ACKNOWLEDGMENTS, unrecorded)
             case Release(pairs=pairs):
                 self._enqueue(CallType(Operation.RELEASE), pairs)
             case Fail(pairs=pairs):
@@ -176,7 +180,7 @@ class LedgerCalls:
         self._due = {call_type: at for call_type, at in self._due.items() if at > now}
         urgent = [each for each in self._unsent if each.operation in URGENT_OPERATIONS and self._may_send(each)]
         has_urgent = any(self._due_at(each, now) <= now for each in urgent)
-        for call_type in sorted(self._unsent, key=_CLAIMS.__eq__):  # a mark precedes the claim of its successor
+        for call_type in sorted(self._unsent, key=lambda each: _ORDER.get(each, 0)):
             if self._due_at(call_type, now) <= now or (has_urgent and call_type not in urgent):
                 self._send(call_type, now)
 
@@ -204,6 +208,9 @@ class LedgerCalls:
             else:
                 raise error
         return events
+
+    def _is_acknowledged(self, key: int, attempt: int) -> bool:
+        return (claim := self._ledger.claim_of(key)) is not None and claim.acknowledged and claim.attempt == attempt
 
     def _enqueue(self, call_type: CallType, items: Sequence[Any]) -> None:
         self._unsent.setdefault(call_type, []).extend(items)

@@ -2,8 +2,9 @@
 
 Ledger calls go through `LedgerCalls`, Kafka writes through `ReliableStore`, and checks and runs to the executor.
 
-Claims are valid only while the node renews its lease in the ledger. If it cannot, claimed runs are interrupted two
-seconds before the lease ends. The executor also knows when the lease ends, in case this process is suspended.
+Claims are valid only while the node renews its lease in the ledger. If it cannot, nothing more starts, and the runs that
+need the lease are interrupted two seconds before it ends. The executor also knows when that is, in case this process is
+suspended.
 
 Only the node's flow thread uses this object. In each turn, it calls `receive` before it dispatches, and `send` after.
 """
@@ -14,6 +15,7 @@ import math
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import repeat
 from operator import attrgetter
 from typing import assert_never
@@ -59,7 +61,7 @@ from quorate.cluster.node.lifecycle.instructions import (
     StoreRetry,
 )
 from quorate.cluster.node.lifecycle.ledger_calls import LedgerCalls
-from quorate.cluster.node.lifecycle.live_task import Ending, Record, RunEnd
+from quorate.cluster.node.lifecycle.live_task import Ending, Record, RunEnd, State
 from quorate.cluster.node.lifecycle.record_classifier import Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.retries.failure_batches import FailureBatches, Failures
@@ -74,7 +76,7 @@ from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.topics import dead_topic, results_topic, tasks_topic
 from quorate.cluster.values.timings import KILL_AFTER_S, LEASE_MARGIN_S
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer
-from quorate.executor import Answer, ExecutorFull, ExecutorStopped, Outcome, Status, Task
+from quorate.executor import Answer, ExecutorFull, ExecutorStopped, Lane, Outcome, Status, Task
 
 ToStore = StoreResults | Failures | Undecodable | Hook
 
@@ -253,6 +255,9 @@ class LifeDriver:
         if is_held != self._has_lease:
             self._has_lease = is_held
             self.handle(LeaseChanged(is_held=is_held), now)
+            if not is_held:
+                with suppress(ExecutorStopped):
+                    self._executor.return_queued(lanes=list(Lane))
 
     def _ending(self, outcome: Outcome, record: Record) -> RunEnd:
         """Describe an unsuccessful run for `TaskLife`."""
@@ -333,7 +338,8 @@ class LifeDriver:
     def _execute(self, instruction: Instruction) -> None:
         match instruction:
             case Claim(pairs=pairs):
-                self._reserve_slots(record.task for record in self.life.records(key for key, _ in pairs))
+                unstarted = (key for key, _ in pairs if self.life.state(key) is not State.CLAIMING_RUN)
+                self._reserve_slots(record.task for record in self.life.records(unstarted))
                 self._ledger_calls.add(instruction)
             case Doubt(key=key, why=why):
                 self._record_run(key, RunState.IN_DOUBT, error=why)

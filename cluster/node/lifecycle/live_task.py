@@ -78,7 +78,7 @@ class State(enum.StrEnum):  # a StrEnum, because its hash is faster than that of
     AWAITING_PERMIT = "waiting for its limits"  # it had no permit while it waited for its check
     RUNNING = "running"
     RUNNING_UNCLAIMED = "running without a claim"
-    CLAIMING_RUN = "claiming while it runs"  # it started without a claim, and this node has lost its partition
+    CLAIMING_RUN = "claiming while it runs"  # it started without a claim, and another node must not start it too
     STORING_RESULT = "storing its result"
     STORING_RETRY = "storing its retry"
     STORING_DEAD = "storing it as dead"
@@ -149,6 +149,7 @@ class LiveTask:
     is_acknowledged: bool = False  # a run of this record has started, and must never be repeated
     is_resolved: bool = False  # an operator has confirmed that no earlier attempt took effect
     is_partition_revoked: bool = False  # this node has lost the partition, so its next owner reads the record too
+    needs_lease: bool = False  # the run must stop before the lease of `session` ends
     is_stopped: bool = False  # the run has been told to stop
     is_being_cancelled: bool = False
     is_orphaned: bool = False  # while RELEASING: the claim was granted but its answer was lost, so nothing ran

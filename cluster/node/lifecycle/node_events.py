@@ -5,7 +5,7 @@ Each public method handles one of the events in `events.py`. Most follow one of 
 - When the node loses a partition or shuts down, running tasks may finish, but no others start. The records of tasks
   that will not run here are given back.
 - When the lease runs out or the session is replaced, other nodes can take over its claims and permits. The
-  runs under that lease are stopped.
+  runs that must not overlap with another are stopped: exactly-once, ordered, and under a concurrency limit.
 """
 
 from __future__ import annotations
@@ -35,8 +35,7 @@ class NodeEvents:
                 self._give_back_duplicates(task, assignment_id)
             if task.record.origin.assignment_id == assignment_id:
                 self._stop_starting(task)
-                if task.state is State.RUNNING_UNCLAIMED and not task.is_superseded:
-                    self._steps.claim_run(task)
+                self._steps.claim_run(task)
 
     def _give_back_duplicates(self, task: LiveTask, assignment_id: tuple[Source, int] | None) -> None:
         """Give back the task's duplicates that came from `assignment_id`, or all of them if that is `None`."""
@@ -63,23 +62,23 @@ class NodeEvents:
             self._stop_starting(task)
 
     def session_opened(self, session: int) -> None:
-        """Switch to a newer session, and stop the runs under the lease of an older one."""
+        """Switch to a newer session, and stop the runs that needed the lease of an older one."""
         store = self._store
         if session > store.session:
             store.session, store.is_leased = session, True
             self._stop_unsafe_runs()
 
     def lease(self, *, is_held: bool) -> None:
-        """Record whether the session's lease is held. If it is not, stop all runs under it."""
+        """Record whether the session's lease is held. If it is not, stop the runs that need it."""
         self._store.is_leased = is_held
         self._stop_unsafe_runs()
 
     def _stop_unsafe_runs(self) -> None:
-        """Stop the runs whose claims or permits are lost or about to be."""
+        """Stop the runs that need a lease which has ended, or is about to."""
         store = self._store
         for task in store.tasks.values():
             is_unsafe = task.session != store.session or not store.is_leased
-            if is_unsafe and task.session and task.state in IN_EXECUTOR:
+            if is_unsafe and task.needs_lease and task.state in IN_EXECUTOR:
                 self._steps.stop(task)
 
     def cancels_changed(self, keys: Container[int]) -> None:

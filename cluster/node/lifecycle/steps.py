@@ -33,7 +33,7 @@ from quorate.executor.internal_api import ATTEMPTS_MAX
 _CLAIMING, _RUNNING, _RUNNING_UNCLAIMED = State.CLAIMING, State.RUNNING, State.RUNNING_UNCLAIMED
 _STORING_RESULT, _MARKING = State.STORING_RESULT, State.MARKING
 _new = tuple.__new__  # builds a `Task` five times as fast as `Task._replace` does
-_AT_MOST_ONCE = Guarantee.AT_MOST_ONCE
+_AT_MOST_ONCE, _EXACTLY_ONCE = Guarantee.AT_MOST_ONCE, Guarantee.EXACTLY_ONCE
 _ATTEMPT, _LEASE, _FAILURES = map(Task._fields.index, ("attempt", "lease", "failures"))
 
 
@@ -73,7 +73,7 @@ class Steps:
         store, record, key = self._store, run.record, run.record.task.key
         task = store.tasks[key] = LiveTask(key, record, _RUNNING, run.attempt, run.session)
         task.is_recovered, task.is_stopped = run.is_recovered, run.is_stopped
-        task.is_being_cancelled = key in store.cancelling
+        task.is_being_cancelled, task.needs_lease = key in store.cancelling, self._needs_lease(task)
         if record.suspicion.group:
             store.probation.admitted[key] = record.suspicion.group
         if record.suspicion.deaths:
@@ -82,10 +82,17 @@ class Steps:
     def _run_under_lease(self, task: LiveTask) -> None:
         """Start a run that needs no claim, but must end with this node's lease. Without a lease, wait for a claim."""
         if self._store.session and self._store.is_leased:
-            task.session = self._store.session
+            task.session, task.needs_lease = self._store.session, True
             self.out.runs.append(task.record.task._replace(lease=task.session))
         else:
             self.claim(task)
+
+    def _needs_lease(self, task: LiveTask) -> bool:
+        """Return whether the run must end before another node can take over its claim or its permit."""
+        record, permits = task.record, self._store.permits
+        if record.terms.guarantee is _EXACTLY_ONCE or record.origin.queue.ordered:
+            return True
+        return permits is not None and permits.needs_lease(task.key)
 
     # -- ledger steps
 
@@ -101,8 +108,9 @@ class Steps:
 
     def claim_run(self, task: LiveTask) -> None:
         """Claim a run that started without a claim, so that the next owner of its partition does not start it too."""
-        task.state = State.CLAIMING_RUN
-        self.out.claims.append((task.key, task.record.failed_attempt))
+        if task.state is _RUNNING_UNCLAIMED and not task.is_superseded:
+            task.state = State.CLAIMING_RUN
+            self.out.claims.append((task.key, task.record.failed_attempt))
 
     def claim_again(self, task: LiveTask) -> None:
         """Claim an unfinished task that has lost its claim.
@@ -115,9 +123,14 @@ class Steps:
             self.claim(task)
 
     def acknowledge(self, task: LiveTask, _: None) -> None:
-        """Record that a run must never be repeated. The run continues, and nothing waits for the ledger."""
+        """Record that a run must never be repeated. The run continues, and nothing waits for the ledger.
+
+        A run without a claim is claimed now. Its claim is almost always attempt 1, so the two can share an entry.
+        """
         task.is_acknowledged = True
-        self.out.acknowledgments.append((task.key, task.attempt))
+        self.claim_run(task)
+        if not task.is_superseded:
+            self.out.acknowledgments.append((task.key, task.attempt or 1))
 
     def release(self, task: LiveTask) -> None:
         """Give up the claim, so that the task can be claimed again. The current attempt must not have started."""
@@ -161,11 +174,11 @@ class Steps:
             task.state = State.AWAITING_PERMIT
             self.out.unbatched.append(AwaitPermits(records=[task.record]))
             return
-        task.state, task.is_stopped = _RUNNING, False
+        task.state, task.is_stopped, task.needs_lease = _RUNNING, False, self._needs_lease(task)
         if task.record.suspicion.deaths:
             self._store.wait(task, _RUNNING, self._store.now + probation_s(task.record.suspicion))
         fields = list(task.record.task)
-        fields[_ATTEMPT], fields[_LEASE] = task.attempt, task.session
+        fields[_ATTEMPT], fields[_LEASE] = task.attempt, task.session if task.needs_lease else 0
         if task.record.terms.guarantee is _AT_MOST_ONCE:
             fields[_FAILURES] = ATTEMPTS_MAX
         self.out.runs.append(_new(Task, fields))

@@ -8,7 +8,7 @@ A task normally takes one of these paths:
     never started       claim -> release the claim -> give back
 
 The first run of an at-least-once task usually skips the claim (`record_classifier.py` has the rules). It is claimed
-afterward if it must be retried, and during its run if this node loses its partition.
+afterward if it must be retried, and during its run if this node loses its partition, or if it lasts on a worker.
 
 Every record is either completed or given back, exactly once. Each step waits for the event that confirms the previous
 one, so a crash cannot lose a task: its record is delivered again unless its retry is stored or its key is marked.
@@ -45,6 +45,7 @@ from quorate.cluster.node.lifecycle.events import (
     RunAdopted,
     RunsAcknowledged,
     RunsEnded,
+    RunsLasted,
     RunsSucceeded,
     SessionOpened,
     Stopping,
@@ -53,7 +54,7 @@ from quorate.cluster.node.lifecycle.events import (
     WriteAcked,
 )
 from quorate.cluster.node.lifecycle.instructions import Instruction, InstructionBuffer, size_of
-from quorate.cluster.node.lifecycle.live_task import LiveTask, Record, RunEnd, State
+from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR, LiveTask, Record, RunEnd, State
 from quorate.cluster.node.lifecycle.node_events import NodeEvents
 from quorate.cluster.node.lifecycle.run_rules import RunRules
 from quorate.cluster.node.lifecycle.steps import Steps
@@ -102,7 +103,7 @@ class TaskLife:
             Tick: {State.SETTLING: self._check_is_due, State.RUNNING: self._probation_is_over},
             CheckAnswered: {State.CHECKING: rules.checked},
             PermitsGranted: {State.AWAITING_PERMIT: rules.permitted},
-            RunsAcknowledged: {State.RUNNING: self._steps.acknowledge},
+            RunsAcknowledged: dict.fromkeys(IN_EXECUTOR, self._steps.acknowledge),
             RunsSucceeded: {
                 State.RUNNING: rules.succeeded,
                 State.RUNNING_UNCLAIMED: rules.succeeded,
@@ -182,6 +183,9 @@ class TaskLife:
                 self._claims_answered(event)
             case WriteAcked() | ReleaseAnswered() | PermitsGranted() | RunsAcknowledged():
                 self._apply(type(event), event.keys, repeat(None))
+            case RunsLasted():
+                for task in filter(None, map(self._store.tasks.get, event.keys)):
+                    self._steps.claim_run(task)
             case RunsEnded():
                 self._apply(RunsEnded, [ended.key for ended in event.endings], event.endings)
             case CheckAnswered():
@@ -315,7 +319,9 @@ class TaskLife:
         is_own = answer.kind is ClaimKind.HELD and answer.session == store.session and not is_doubted
         if answer.kind in TAKEN or is_own:
             task.state, task.attempt, task.session = State.RUNNING, answer.attempt, answer.session
-            if answer.session != store.session or not store.is_leased:
+            if task.is_acknowledged:
+                self._steps.acknowledge(task, None)
+            if task.needs_lease and (answer.session != store.session or not store.is_leased):
                 self._steps.stop(task)
         else:
             task.state, task.is_superseded = State.RUNNING_UNCLAIMED, True

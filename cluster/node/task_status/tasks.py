@@ -22,6 +22,7 @@ from operator import attrgetter
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.flow.task_reports import TaskReports
+from quorate.cluster.node.lifecycle.live_task import IN_EXECUTOR
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.node.results.result_index import Found
 from quorate.cluster.node.results.result_reader import ResultReader
@@ -43,7 +44,6 @@ from quorate.consensus import ClaimState, Outcome
 
 FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
 RESULT_LAG_S = 2.0  # how long a call waits for the result reader, which may lag behind the ledger
-IN_FLIGHT_MAX = 100_000
 _NOTHING_FOUND = Found()
 _NO_RECORD = DeadRecord(reason="the reason is no longer stored", value=b"")
 MAY_BE_DELAYED = (TaskState.WAITING, TaskState.RETRYING)
@@ -159,7 +159,7 @@ class NodeTasks:
         """Count the states of those tasks that are claimed or in flight."""
         cache = _RequestCache(self._context)
         claims = self._context.ledger.claims_among(keys)
-        in_flight = cache.on_other_nodes.keys() | self._sites.own.flow.tasks.keys(IN_FLIGHT_MAX)
+        in_flight = cache.on_other_nodes.keys() | self._sites.flow.in_flight.keys()
         unclaimed = in_flight.intersection(keys) - {claim.key for claim in claims}
         states = Counter({TaskState.RUNNING: len(unclaimed)})
         for (state, session), count in Counter(map(attrgetter("state", "session"), claims)).items():
@@ -194,12 +194,10 @@ class NodeTasks:
 
     def _unclaimed_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         """Return an unfinished task's status as far as it is known without looking at its claim."""
-        report = self._reports.progress(key)  # a task on a worker has a claim, which says where it runs
-        if self._sites.own.flow.tasks.is_task_running(key) or (
-            report is not None and self._sites.of(key) is not self._sites.own
-        ):
+        if self._sites.flow.in_flight.state(key) in IN_EXECUTOR:
+            report = self._reports.progress(key)
             progress = None if report is None else ProgressView(done=report.done, total=report.total, note=report.note)
-            return TaskStatus(key=key, state=TaskState.RUNNING, node=self._context.settings.name, progress=progress)
+            return TaskStatus(key=key, state=TaskState.RUNNING, node=self._sites.of(key).name, progress=progress)
         if key in cache.on_other_nodes:
             node, progress = cache.on_other_nodes[key]
             return TaskStatus(key=key, state=TaskState.RUNNING, node=node, progress=progress)

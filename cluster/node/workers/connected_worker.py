@@ -114,7 +114,9 @@ class ConnectedWorker:
         self.load = WorkerLoad(self.handlers, host.totals)
         self.inbox = WorkerInbox(host.inbox.wake)
         self.history = HistoryBuffer(is_enabled=node.settings.history_mb > 0)
-        self.executor = ExecutorProxy(self.handlers, self.registration.seal, connection, self.inbox, host.reports)
+        self.executor = ExecutorProxy(
+            self.handlers, self.registration, hello.revision, connection, self.inbox, host.reports
+        )
         self._host = host
         self._connection = connection
         self._attachment = attachment._replace(runs=())
@@ -141,7 +143,7 @@ class ConnectedWorker:
         tasks.adopt_interrupted(hello.interrupted)
         tasks.life.lose_ledger(host.loss)
         self.executor.life = tasks.life
-        self.executor.adopt(run.ticket for run in attachment.runs)
+        self.executor.adopt(run.ticket.key for run in attachment.runs)
         self.flow = WorkerFlow(context, shared, tasks, self.inbox, proxy=self.executor, adopted=attachment.runs)
         self.flow.contact = self
         self.flow.heard_s = time.monotonic()

@@ -21,7 +21,9 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.flow.adoption import Ticket, seal_ticket
 from quorate.cluster.node.flow.inbox import Acknowledgments, FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
+from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.protocol import Description, HandlerKind, Report, Room, ToWorker
 from quorate.executor import (
@@ -56,7 +58,6 @@ RUNNING_MAX = 20_000
 SETTLE_S = 0.1  # the least time between two `Settled` messages
 OUTPUT_CHARACTERS_MAX = 20_000
 _TASK_BYTES = 200  # without its arguments and its ticket
-_CHECK = (0, 0)
 _UNDESCRIBED = Obstacle(ObstacleKind.SLOTS, detail=Lane.CPU_SHORT)
 
 
@@ -70,7 +71,8 @@ class ExecutorProxy:
 
     Args:
         handlers: The worker's declarations.
-        seal: The key for its tickets.
+        registration: Its session, and the key for its tickets.
+        revision: See `Hello.revision`.
         outgoing: The connection.
         inbox: Receives the outcomes.
         reports: Receives the progress and the output.
@@ -82,20 +84,26 @@ class ExecutorProxy:
     life: TaskLife
 
     def __init__(
-        self, handlers: Mapping[str, Handler], seal: bytes, outgoing: Outgoing, inbox: FlowInbox, reports: TaskReports
+        self,
+        handlers: Mapping[str, Handler],
+        registration: Registration,
+        revision: int,
+        outgoing: Outgoing,
+        inbox: FlowInbox,
+        reports: TaskReports,
     ) -> None:
         self.handlers = handlers
         self.waiting_tasks: tuple[int, ...] = ()
-        self._seal = seal
+        self._registration = registration
+        self._revision = revision
         self._outgoing = outgoing
         self._inbox = inbox
         self._reports = reports
         self._lock = threading.Lock()
         self._unsent: list[ToWorker] = []  # from the current turn
-        # By key, the attempt and session of the runs whose outcomes are due, and of the ended ones that the worker
-        # still holds. A check has `_CHECK` instead.
-        self._open: dict[int, tuple[int, int]] = {}
-        self._unsettled: dict[int, tuple[int, int]] = {}
+        self._open: dict[int, bool] = {}  # the runs (True) and checks (False) whose outcomes are due, by key
+        self._unsettled: set[int] = set()  # the runs that have ended, and that the worker still holds
+        self._offers: deque[tuple[float, list[int]]] = deque()  # the times and keys, until `take_offered`
         self._next_settle_s = math.inf  # until the first turn has ended, `life` lacks the adopted runs
         self._snapshot, self._total_room = Snapshot(), 0
         self._sent = 0  # the number of tasks and checks
@@ -109,9 +117,9 @@ class ExecutorProxy:
     def __len__(self) -> int:
         return len(self._open)
 
-    def adopt(self, tickets: Iterable[Ticket]) -> None:
+    def adopt(self, keys: Iterable[int]) -> None:
         """Expect the outcomes of runs that another host has sent."""
-        self._open |= {ticket.key: (ticket.attempt, ticket.session) for ticket in tickets}
+        self._open |= dict.fromkeys(keys, True)
 
     # Calls of the flow thread, whose messages are sent together.
 
@@ -129,35 +137,44 @@ class ExecutorProxy:
         return Profile((handler, kind), None, Lane.CPU_SHORT, blocker=_UNDESCRIBED)
 
     def offer(self, tasks: Sequence[Task]) -> None:
-        claims = {task.seq: self.life.claim_of(task.seq) for task in tasks}
-        tickets = [
-            seal_ticket(Ticket(key, *claim, record.origin.queue, record.value), self._seal)
-            for (key, claim), record in zip(claims.items(), self.life.records(claims), strict=True)
-        ]
-        self._send_tasks(tasks, claims, tickets, Counter([(task.handler, task.kind) for task in tasks]))
+        keys = [task.seq for task in tasks]
+        self._offers.append((time.monotonic(), keys))
+        if not self._revision:  # a worker of 0.7 expects a lease with every task
+            tasks = [task._replace(lease=self._registration.session) for task in tasks]
+        tickets = list(map(self._ticket, keys, self.life.records(keys)))
+        self._send_tasks(tasks, tickets, Counter([(task.handler, task.kind) for task in tasks]))
+
+    def _ticket(self, key: int, record: Record) -> bytes:
+        attempt, session = self.life.claim_of(key)
+        claim = attempt or 1, session or self._registration.session
+        return seal_ticket(Ticket(key, *claim, record.origin.queue, record.value, attempt > 0), self._registration.seal)
 
     def check(self, tasks: Sequence[Task]) -> None:
-        counts = Counter([(check_name(task.handler), task.kind) for task in tasks])
-        self._send_tasks(tasks, {task.seq: _CHECK for task in tasks}, [], counts)
+        self._send_tasks(tasks, [], Counter([(check_name(task.handler), task.kind) for task in tasks]))
 
-    def _send_tasks(
-        self,
-        tasks: Sequence[Task],
-        claims: dict[int, tuple[int, int]],
-        tickets: list[bytes],
-        counts: Counter[HandlerKind],
-    ) -> None:
-        clocks = time.monotonic(), wall_clock_ms()
+    def _send_tasks(self, tasks: Sequence[Task], tickets: list[bytes], counts: Counter[HandlerKind]) -> None:
+        clocks, keys = (time.monotonic(), wall_clock_ms()), [task.seq for task in tasks]
         sizes = [2 * len(ticket) for ticket in tickets] or [
             _TASK_BYTES + len(task.arguments) + len(task.metadata) + len(task.after) for task in tasks
         ]
         with self._lock:
             self._sent += len(tasks)
             self._unaccounted.append((self._sent, counts))
-            self._open |= claims
-            for key in self._unsettled.keys() & claims.keys():  # the worker would forget the new run instead
-                del self._unsettled[key]
+            self._open |= dict.fromkeys(keys, bool(tickets))
+            self._unsettled.difference_update(keys)  # the worker would forget the new run instead
             self._unsent += (protocol.Run(list(tasks[part]), tickets[part], *clocks) for part in protocol.parts(sizes))
+
+    @property
+    def oldest_offer_s(self) -> float:
+        while self._offers and self._open.keys().isdisjoint(self._offers[0][1]):
+            self._offers.popleft()
+        return self._offers[0][0] if self._offers else math.inf
+
+    def take_offered(self, until_s: float) -> list[int]:
+        keys: list[int] = []
+        while self._offers and self._offers[0][0] <= until_s:
+            keys += filter(self._open.get, self._offers.popleft()[1])
+        return keys
 
     def expect(self, waiting: Mapping[tuple[str, str], int]) -> None:
         """Pass on the backlog if it has doubled or halved."""
@@ -187,10 +204,9 @@ class ExecutorProxy:
             unsent, self._unsent = [*self._unsent, *messages], []
             if self._unsettled and (now := time.monotonic()) >= self._next_settle_s:
                 self._next_settle_s = now + SETTLE_S
-                if keys := [key for key, claim in self._unsettled.items() if self.life.claim_of(key) != claim]:
+                if keys := [key for key in self._unsettled if key not in self.life]:
                     unsent.append(protocol.Settled(keys))
-                for key in keys:
-                    del self._unsettled[key]
+                self._unsettled.difference_update(keys)
             self._outgoing.put(unsent)
 
     def tune(self, limits: Limits) -> None:
@@ -254,7 +270,7 @@ class ExecutorProxy:
         is_open = self._open.__contains__
         if report.room is not None and self._update_room(report.room, report):
             self._inbox.wake()
-        if keys := [key for key in report.acknowledged if self._open.get(key, _CHECK) != _CHECK]:
+        if keys := [key for key in report.acknowledged if self._open.get(key)]:
             self._inbox.put(Acknowledgments(keys))
         if report.output:
             self._reports.printed([(key, text[-OUTPUT_CHARACTERS_MAX:]) for key, text in report.output if is_open(key)])
@@ -265,7 +281,7 @@ class ExecutorProxy:
             self._reports.progressed([each._replace(note=each.note[:NOTE_CHARS_MAX]) for each in own])
         if costs := [(key, cost) for key, cost in report.costs if is_open(key)]:
             self._inbox.corrected(costs)
-        if keys := self._close([key for key in report.done if self._open.get(key) != _CHECK]):
+        if keys := self._close([key for key in report.done if self._open.get(key)]):
             self._reports.done(keys)
             self._inbox.ran(report.run_times)
             self._inbox.done(keys)
@@ -277,7 +293,7 @@ class ExecutorProxy:
         self._ended([Outcome(key, key, Status.RETURNED) for key in list(self._open)])
 
     def _ended(self, reported: Iterable[Outcome]) -> None:
-        by_key = {one.seq: (_of_check if self._open.get(one.seq) == _CHECK else _of_run)(one) for one in reported}
+        by_key = {one.seq: (_of_run if self._open.get(one.seq) else _of_check)(one) for one in reported}
         if outcomes := [by_key[key] for key in self._close(by_key)]:
             self._reports.ended(outcomes)
             self._inbox.ended(outcomes)
@@ -305,7 +321,7 @@ class ExecutorProxy:
         """Return those of the keys whose outcomes were due, and accept no further ones for them."""
         with self._lock:
             closed = {key: self._open.pop(key) for key in keys if key in self._open}
-            self._unsettled |= {key: claim for key, claim in closed.items() if claim != _CHECK}
+            self._unsettled.update(filter(closed.get, closed))
         return list(closed)
 
 

@@ -4,7 +4,7 @@ A worker attaches in four steps, which the thread of its connection takes:
 
 1. Store its manifest in the ledger, unless a worker with the same code has done so.
 2. Attach it in the ledger. That renews or opens its session, and fences its previous host.
-3. Release the claims whose tasks never reached it (`flow/adoption.py`).
+3. Claim its runs that have no claim yet, and release the claims whose tasks never reached it (`flow/adoption.py`).
 4. Pass it to the flow thread, which adopts its runs.
 
 The thread `workers` runs while there are workers. One command renews the leases of all that have asked for it.
@@ -23,7 +23,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any
 
-from quorate.cluster.node.flow.adoption import plan_adoption
+from quorate.cluster.node.flow.adoption import missing_claims, open_tickets, plan_adoption
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.ledger_calls import CALL_KEYS_MAX
@@ -160,7 +160,11 @@ class HostedWorkers:
         if registration is None or (registration.session, registration.epoch) != (session, hello.epoch):
             raise Unavailable("the worker has attached on a later connection")
         guest = GuestLedger(ledger, session, workers_table.acting_as(session, hello.epoch))
-        runs, to_release = plan_adoption(held, registration.seal, session, ledger)
+        shown = open_tickets(held, registration.seal)
+        to_claim = missing_claims(shown, ledger)
+        for start in range(0, len(to_claim), CALL_KEYS_MAX):
+            guest.claim(to_claim[start : start + CALL_KEYS_MAX], timeout_s=COMMAND_S)
+        runs, to_release = plan_adoption(shown, session, ledger)
         for start in range(0, len(to_release), CALL_KEYS_MAX):
             guest.release(to_release[start : start + CALL_KEYS_MAX], timeout_s=COMMAND_S)
         return Attachment(hello, greeted_s, registration, manifest, guest, runs)

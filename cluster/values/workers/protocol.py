@@ -24,6 +24,7 @@ from quorate.executor import Label, Lane, Limits, Obstacle, Outcome, Progress, T
 from quorate.executor.internal_api import EDGES_S, PoolState, RunningTask
 
 PROTOCOL = 1
+REVISION = 1  # 0 before version 0.8
 SERVICE, METHOD = "quorate.v1.WorkerSessions", "Work"
 FRAME_BYTES = 2 << 20  # a frame ends with the first message that takes it beyond this size
 BEATS_PER_LEASE = 10
@@ -133,6 +134,7 @@ class Hello(_Message, frozen=True):
         digest: The digest of the worker's manifest.
         held: The number of `Held` messages that follow.
         interrupted: The keys of the latest runs that had started when a host stopped them.
+        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease.
     """
 
     protocol: int
@@ -144,6 +146,7 @@ class Hello(_Message, frozen=True):
     held: Count
     is_leaving: bool
     interrupted: Annotated[list[int], Meta(max_length=INTERRUPTED_MAX)] = []
+    revision: int = 0
 
 
 class Held(_Message, frozen=True):

@@ -24,6 +24,7 @@ from quorate.cluster.node.lifecycle.events import (
     Revoked,
     RunsAcknowledged,
     RunsEnded,
+    RunsLasted,
     RunsSucceeded,
     SessionOpened,
     Stopping,
@@ -87,9 +88,12 @@ def task(attempt: int, key: int = 1) -> Task:
     return Task(key, key, attempt, "h", b"a")
 
 
-def run(attempt: int, key: int = 1, *, session: int = SESSION, is_only: bool = False) -> Run:
+def run(attempt: int, key: int = 1, *, session: int = SESSION, is_only: bool = False, needs_lease: bool = True) -> Run:
     failures = ATTEMPTS_MAX if is_only else None
-    return Run(tasks=[task(attempt, key)._replace(lease=session, failures=failures)], session=session)
+    return Run(
+        tasks=[task(attempt, key)._replace(lease=session if needs_lease and not is_only else 0, failures=failures)],
+        session=session,
+    )
 
 
 def claimed(kind: ClaimKind, attempt: int = 1, *, key: int = 1, session: int = SESSION) -> ClaimAnswered:
@@ -354,10 +358,9 @@ def acknowledged_flow() -> Flow:
     [
         [ended(Ending.LOST)],
         [ended(Ending.RETURNED)],
-        [LeaseChanged(is_held=False), ended(Ending.CANCELLED)],
         [SessionOpened(session=6), ended(Ending.LOST), claimed(ClaimKind.RECOVER, 2, session=6)],
     ],
-    ids=["lost", "returned", "stopped by the lease", "lost before the ledger knew"],
+    ids=["lost", "returned", "lost before the ledger knew"],
 )
 def test_an_acknowledged_run_without_an_outcome_is_abandoned(events: list[object]) -> None:
     [dead] = acknowledged_flow().handle(*events)
@@ -405,7 +408,9 @@ def test_an_at_most_once_task_is_abandoned_when_it_may_have_been_started() -> No
 def test_a_resolved_task_runs_without_a_check(guarantee: Guarantee, after: int) -> None:
     terms = Terms(guarantee=guarantee, is_always_checked=True, settle_s=2.0)
     flow = Flow(record(terms=terms, after=after))
-    assert flow.handle(claimed(ClaimKind.RESOLVED, 9)) == [run(9, is_only=guarantee is Guarantee.AT_MOST_ONCE)]
+    assert flow.handle(claimed(ClaimKind.RESOLVED, 9)) == [
+        run(9, is_only=guarantee is Guarantee.AT_MOST_ONCE, needs_lease=guarantee is Guarantee.EXACTLY_ONCE)
+    ]
 
 
 def test_an_operators_decision_covers_one_run() -> None:
@@ -427,7 +432,9 @@ def suspect(key: int = 1, *, terms: Terms = LEAST, group: int = 1, clearances: i
 
 def test_a_task_runs_again_after_one_node_death_and_becomes_a_suspect_after_two() -> None:
     once, twice = (record(terms=LEAST)._replace(interruption=Interruption(deaths, claims=20)) for deaths in (1, 2))
-    assert Flow(once).handle(claimed(ClaimKind.RECOVER, 50)) == [run(50)]  # released attempts are no deaths
+    assert Flow(once).handle(claimed(ClaimKind.RECOVER, 50)) == [
+        run(50, needs_lease=False)
+    ]  # released attempts are no deaths
     assert Flow(twice).handle(claimed(ClaimKind.RECOVER, 3)) == [
         StoreRetry(key=1, attempt=3, after_s=0.0, is_counted=False, error=SUSPECTED, suspicion=Suspicion(2, 10))
     ]
@@ -459,7 +466,9 @@ def test_an_exactly_once_task_is_checked_before_it_is_dead_lettered_as_poison() 
 def test_a_suspect_is_not_blamed_for_a_session_that_the_node_outlived() -> None:
     flow = Flow(suspect())
     flow.handle(claimed(ClaimKind.GO, 4), SessionOpened(session=SESSION + 1), ended(Ending.CANCELLED))
-    assert flow.handle(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == [run(5, session=SESSION + 1)]
+    assert flow.handle(claimed(ClaimKind.RECOVER, 5, session=SESSION + 1)) == [
+        run(5, session=SESSION + 1, needs_lease=False)
+    ]
 
 
 def test_suspects_are_claimed_in_groups_and_hold_back_no_other_task() -> None:
@@ -932,3 +941,28 @@ def test_an_event_that_is_invalid_in_the_current_state_is_recorded_and_ignored()
     assert flow.core.state(1) is State.CLAIMING
     assert list(flow.core.strays) == [Stray(1, State.CLAIMING, "RunsEnded"), Stray(7, None, "WriteAcked")]
     assert flow.core.stray_count == 2
+
+
+@pytest.mark.parametrize("loss", [LeaseChanged(is_held=False), SessionOpened(session=SESSION + 1)])
+@pytest.mark.parametrize(
+    ("terms", "is_ordered", "is_stopped"),
+    [(ONCE, False, True), (LEAST, True, True), (LEAST, False, False), (MOST, False, False)],
+)
+def test_the_end_of_a_lease_stops_only_the_runs_that_must_not_overlap(loss, terms, is_ordered, is_stopped):
+    flow = Flow(record(terms=terms, origin=ORIGIN._replace(queue=QueueId("h", ordered=is_ordered))))
+    [started] = flow.handle(claimed(ClaimKind.GO))
+    assert started.tasks[0].lease == SESSION * is_stopped
+    assert flow.handle(loss) == [Stop(keys=[1])] * is_stopped
+
+
+def test_a_run_that_lasts_on_a_worker_is_claimed_once_and_marked_under_that_claim():
+    flow = Flow(unclaimed())
+    assert flow.handle(RunsLasted(keys=[1, 2])) == [Claim(pairs=[(1, 0)])]
+    assert flow.handle(RunsLasted(keys=[1])) == flow.handle(claimed(ClaimKind.GO)) == []
+    assert flow.handle(RunsSucceeded(keys=[1])) == execute()
+
+
+def test_the_acknowledgment_of_a_run_without_a_claim_claims_it():
+    flow = Flow(unclaimed())
+    assert flow.handle(RunsAcknowledged(keys=[1])) == [Claim(pairs=[(1, 0)]), Acknowledge(pairs=[(1, 1)])]
+    assert flow.handle(claimed(ClaimKind.GO, 2)) == [Acknowledge(pairs=[(1, 2)])]

@@ -12,10 +12,11 @@ from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.lifecycle.events import RunAdopted, SessionOpened
 from quorate.cluster.node.lifecycle.live_task import Record, Terms
 from quorate.cluster.node.lifecycle.task_life import TaskLife
+from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RecordOrigin
-from quorate.cluster.values.workers.protocol import Describe, Report
+from quorate.cluster.values.workers.protocol import REVISION, Describe, Report
 from quorate.cluster.worker.rooms import Rooms
 from quorate.executor import (
     PAYLOAD_BYTES_MAX,
@@ -42,7 +43,7 @@ class Host:
     def __init__(self):
         self.inbox, self.reports, self.sent = FlowInbox(), TaskReports(), []
         self.put = self.sent.extend
-        self.proxy = ExecutorProxy({}, SEAL, self, self.inbox, self.reports)
+        self.proxy = ExecutorProxy({}, Registration(SESSION, 1, b"", SEAL), REVISION, self, self.inbox, self.reports)
         life = self.proxy.life = TaskLife()
         record = Record(TASK, 0, RecordOrigin(QUEUE, "t", 0, 1), 0, Terms(guarantee=Guarantee.AT_LEAST_ONCE))
         run = {"attempt": 1, "session": SESSION, "is_recovered": False, "is_stopped": False}

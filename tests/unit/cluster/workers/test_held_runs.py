@@ -12,7 +12,7 @@ FAILED = Outcome(1, 1, Status.FAILED, error="no")
 
 
 def task(key):
-    return Task(key, key, 1, "send", b"")
+    return Task(key, key, 1, "send", b"", lease=2)
 
 
 def holding(*keys):
@@ -100,3 +100,9 @@ def test_only_runs_that_had_started_when_a_host_stopped_them_are_remembered_as_i
     runs.take_reports()
     runs.settled([1, 2, 3, 4, 5])
     assert (len(runs), list(runs.interrupted)) == (0, [1, 3])
+
+
+def test_a_run_that_needs_no_lease_outlives_it():
+    runs = HeldRuns()
+    runs.add([task(1)._replace(lease=0)], [b"ticket"])
+    assert runs.lose_lease() == []
