@@ -49,11 +49,12 @@ class Violation(Exception):
 
 
 class Run(NamedTuple):
-    """`lease` is 0 unless the run started with a claim, and must not overlap with another."""
+    """`claim` is the session that had claimed it at its start, or 0. `lease` is the same if it must end with that."""
 
     key: int
     node: Node
     lease: int
+    claim: int
 
     def __repr__(self) -> str:
         return f"key {self.key} on {self.node.name}"
@@ -155,7 +156,7 @@ class Invariants:
             if fault := self.dependencies.fault_at_start(task.key, task.after, envelope):
                 raise Violation(fault)
             self.successes.started(task.key)
-            self.runs.append(Run(task.key, node, lease))
+            self.runs.append(Run(task.key, node, lease, claim))
             self._world.debouncing.started(task.key, envelope)
             self.started(node, task.key, envelope.after)
 
@@ -163,14 +164,17 @@ class Invariants:
         return bool(self._world.handlers[task.handler].limits or self._world.submits[task.key].tenant)
 
     def _check_claim(self, task: Task, lease: int) -> None:
-        if lease and any(run.key == task.key and run.lease for run in self.runs):
+        open_sessions = self._world.ledger.renewed_s
+        if any(run.key == task.key and ((lease and run.lease) or run.claim in open_sessions) for run in self.runs):
             raise Violation(f"two claimed runs: key {task.key}")
         if (task.key, task.attempt) in self._attempts:
             raise Violation(f"attempt started twice: key {task.key}, attempt {task.attempt}")
         self._attempts.add((task.key, task.attempt))
 
     def ended(self, node: Node, task: Task, *, has_failed: bool) -> None:
-        self.runs.remove(next(run for run in self.runs if run in ((task.key, node, task.lease), (task.key, node, 0))))
+        self.runs.remove(
+            next(run for run in self.runs if run[:3] in ((task.key, node, task.lease), (task.key, node, 0)))
+        )
         self.failures[task.key] += has_failed
         if not has_failed:
             self.successes.ended(node, task.key)
@@ -229,7 +233,7 @@ class Invariants:
 
     def _check_order(self, key: int, order: int) -> None:
         world = self._world
-        for other, _, _ in self.runs:
+        for other, *_ in self.runs:
             if other != key and world.submits[other].order == order:
                 raise Violation(f"out of order: key {key} runs beside {other}")
         for other, at_s in self.acknowledged.items():

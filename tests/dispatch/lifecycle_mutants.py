@@ -40,11 +40,6 @@ _retry, _mark, _finish, _run = Steps.store_retry, Steps.mark, Steps.finish, Step
 _judge, _interruption = ledger_claims.decide_claim, Evidence.interruption
 
 
-def _silent_borrower_of_ordered_tasks(seed: int) -> Scenario:
-    base = silent_borrower(seed)
-    return replace(base, submits=[each._replace(order=order) for order, each in enumerate(base.submits, 1)])
-
-
 def _nothing(*_: Any, **__: Any) -> None:
     return None
 
@@ -164,7 +159,7 @@ LIFECYCLE_MUTANTS = {
     "recovery-from-an-open-session": Mutant(
         (ledger_claims, "decide_claim", lambda entry, after, _: _judge(entry, after, False)),
         "two claimed runs",
-        _silent_borrower_of_ordered_tasks,
+        silent_borrower,
     ),
     "only-the-newest-dead-key": Mutant(
         _checks_only(lambda task: task.record.retry_of[:1]), "exactly-once effect repeated", retried_twice
