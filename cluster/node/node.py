@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 import threading
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -25,7 +26,7 @@ from quorate.cluster.node.recovery.founding import voters_to_join
 from quorate.cluster.node.recovery.markers import RemoteLeaseMarker, why_outdated
 from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
-from quorate.cluster.values.errors import SettingsError, Unavailable
+from quorate.cluster.values.errors import SettingsError, Unavailable, Unrecorded
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics, owner_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
 
 # At shutdown, the executor gets this long to return its queued tasks, so that the handover need not claim them.
 HANDOVER_DELAY_S = 0.05
-MARKS_WITHIN_S = 3.0  # how long a shutdown waits for finished tasks to be marked, so that they do not run again
+MARKS_WITHIN_S = 3.0  # how long a shutdown waits at least for finished tasks to be marked
 KAFKA_TRIES = 3  # for each step of the start that needs Kafka
 HANDLERS_S = 300.0  # the timeout for the handlers' imports and start hooks, which may load a large model
 BUG_EXCEPTIONS = (
@@ -197,6 +198,7 @@ class Node(NodeApi):
         """Shut the node down gracefully. Further calls do nothing.
 
         The node starts no more tasks, hands its partitions over to the other nodes, and lets running tasks finish.
+        If it cannot record the outcomes of all of them, it sets `failed`, and `failure` names the tasks.
 
         Args:
             grace_s: Seconds that running tasks get to finish or clean up, as for `Executor.stop`. By default there is
@@ -210,19 +212,21 @@ class Node(NodeApi):
             if self._is_stopping.is_set():
                 return
             self._is_stopping.set()
-        local = self._local
+        local, deadline = self._local, time.monotonic() + grace_s
         parts = self._parts if self._parts is not None and self._parts.is_started else None
         if parts is not None:
             parts.stop_dispatching()
         local.handlers.stop()
         if parts is not None:
             self._finish_tasks(parts, grace_s, interrupt_when)
+            if keys := parts.await_outcomes(MARKS_WITHIN_S, deadline, interrupt_when):
+                self.fail(Unrecorded(keys))
         local.is_closing.set()
         try:
             after_tasks()
         finally:
             if parts is not None:
-                parts.stop(MARKS_WITHIN_S)
+                parts.stop()
             local.ledger.stop()
 
     def _finish_tasks(self, parts: Parts, grace_s: float, interrupt_when: Callable[[], bool]) -> None:

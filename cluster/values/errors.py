@@ -108,3 +108,13 @@ class AmbiguousOptionWarning(RuntimeWarning):
     Only a node that runs version 0.7 or earlier accepts such a call, and causes this warning. The keyword then sets the
     option, and the handler does not receive it. Use `Client.options` to say which one you mean.
     """
+
+
+class Unrecorded(Exception):
+    """Why a node or a worker has failed at shutdown: the outcomes of finished runs may not have been recorded."""
+
+    def __init__(self, keys: list[int]) -> None:
+        shown = ", ".join(map(str, keys[:100])) + ", ..." * (len(keys) > 100)
+        super().__init__(
+            f"Kafka or the ledger has not confirmed the outcomes of these tasks, which count as lost: {shown}"
+        )

@@ -73,6 +73,11 @@ class HeldRuns:
     def __len__(self) -> int:
         return len(self._runs)
 
+    def unrecorded(self) -> list[int]:
+        """Return the keys of the runs that have started and ended, and that are not `Settled`."""
+        ends = ((key, run.end) for key, run in self._runs.items() if run.ticket and run.end is not None)
+        return [key for key, end in ends if not (isinstance(end, Outcome) and end.status in _NEVER_STARTED)]
+
     def handler_of(self, key: int) -> str:
         return self._runs[key].handler if key in self._runs else ""
 

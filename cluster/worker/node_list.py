@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import random
 import threading
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -18,6 +20,7 @@ from quorate.node_probes import Fallback, NodeProbes
 
 HEAD_START_S = 0.25
 CHECK_EVERY_S = 0.05
+MOVES_WITHIN_S = 600.0  # a worker follows one request to move for each of its addresses in this time
 # Nodes do not serve this method to workers. Their refusal is the response.
 PROBE = "/grpc.health.v1.Health/Check"
 NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
@@ -34,6 +37,7 @@ class NodeList:
         self._nodes = [address.strip() for address in node.split(",") if address.strip()]  # the current node is first
         if not self._nodes:
             raise ExecutorError("the worker has no node: give the host:port of a node's API")
+        self._moved_s = deque([-math.inf] * len(self._nodes), maxlen=len(self._nodes))
         self._access = access
         self._credentials = access.client()
         if access.tokens() and self._credentials is None and not all(map(is_loopback, self._nodes)) and not insecure:
@@ -49,6 +53,17 @@ class NodeList:
     def rotate(self, index: int = 1) -> None:
         """Make the node at `index` the current one."""
         self._nodes = self._nodes[index:] + self._nodes[:index]
+
+    def move_to(self, api: str) -> bool:
+        """Prepare the next `rotate` for a move that the host has asked for, or return False to stay.
+
+        If the worker knows the node by another address, it can only try the next one.
+        """
+        if len(self._nodes) == 1 or time.monotonic() < self._moved_s[0] + MOVES_WITHIN_S:
+            return False
+        self._moved_s.append(time.monotonic())
+        self._nodes = [self.current, *sorted(self._nodes[1:], key=lambda node: node != api)]
+        return True
 
     def open_channel(self) -> grpc.Channel:
         """Return a channel to the first node that responds, which becomes the current one."""

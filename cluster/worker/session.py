@@ -40,6 +40,7 @@ class WorkerSession:
         lease_s: The length of a lease.
         renewed_s: When the lease was last renewed.
         is_attached: Whether the host of the current connection has accepted the worker.
+        is_closing: Set this once the executor has stopped.
     """
 
     def __init__(self, new_executor: Callable[..., WorkerExecutor]) -> None:
@@ -47,7 +48,7 @@ class WorkerSession:
         self.number = 0
         self.lease_s = 0.0
         self.renewed_s = -math.inf
-        self.is_attached = False
+        self.is_attached = self.is_closing = False
         self.runs = HeldRuns()
         self.handed_back = HandedBack()
         self._leased_until_s = -math.inf
@@ -70,6 +71,11 @@ class WorkerSession:
     @property
     def has_lease(self) -> bool:
         return time.monotonic() < self._leased_until_s
+
+    @property
+    def may_close(self) -> bool:
+        """Whether the session is to be closed, and that would lose no outcome."""
+        return self.is_closing and self.is_attached and not (self.runs.has_unfinished or self.runs.unrecorded())
 
     def acknowledged(self, keys: list[int]) -> None:
         """Tell the host that these runs have started and must never be repeated. Any thread may call this.
@@ -182,6 +188,8 @@ class WorkerSession:
                 self._run(message)
             case protocol.Settled(keys=keys):
                 self.runs.settled(keys)
+                if self.is_closing:
+                    self.changed.notify_all()
             case protocol.Lease(beat=beat):
                 self._renew(dict(self._beats).get(beat, -math.inf))
             case protocol.Expect(waiting=waiting):
@@ -205,7 +213,7 @@ class WorkerSession:
 
     def _run(self, run: protocol.Run) -> None:
         self._rooms.received += len(run.tasks)
-        tasks = self.runs.add(_on_own_clocks(run), run.tickets)
+        tasks = self.runs.add(_tasks_of(run), run.tickets)
         try:
             (self.executor.offer if run.tickets else self.executor.check)(tasks)
         except (ExecutorFull, ExecutorStopped):
@@ -254,14 +262,15 @@ class WorkerSession:
             self.executor.return_or_interrupt(keys, kill_after_s=kill_after_s)
 
 
-def _on_own_clocks(run: protocol.Run) -> list[Task]:
-    """Return the tasks with their times converted from the host's clocks."""
+def _tasks_of(run: protocol.Run) -> list[Task]:
+    """Return the tasks with their arguments, and with their times converted from the host's clocks."""
     offset_s, offset_ms = time.monotonic() - run.monotonic_s, wall_clock_ms() - run.wall_ms
     offset_ms *= abs(offset_ms) > CLOCK_ERROR_MS
     return [
         task._replace(
+            arguments=run.tickets[index][slice(*at)] if (at := run.arguments_at.get(index)) else task.arguments,
             stored_s=task.stored_s and task.stored_s + offset_s,
             expires_ms=task.expires_ms and task.expires_ms + offset_ms,
         )
-        for task in run.tasks
+        for index, task in enumerate(run.tasks)
     ]

@@ -7,6 +7,7 @@ watches the lease. `session.py` decides what the messages mean.
 from __future__ import annotations
 
 import logging
+import math
 import random
 import secrets
 import threading
@@ -20,9 +21,12 @@ import grpc
 import msgspec
 
 from quorate.backoff import Backoff
+from quorate.cluster.values.errors import Unrecorded
+from quorate.cluster.values.timings import RECORDING_S
 from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.manifest import Manifest, encode_manifest
-from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, FromWorker, encode_frames
+from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE
+from quorate.cluster.values.workers.send_queue import SendQueue
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.cluster.worker.health import STARTING, Statuses, source_problem
 from quorate.cluster.worker.interface import WorkerExecutor
@@ -37,8 +41,10 @@ URGENT_RECONNECT_S = 0.25  # the upper bound while running tasks depend on the l
 PATIENCE = 0.35  # the share of a lease after which a host that has not renewed it is given up
 ATTACH_S = 15.0  # how long a host has to answer a worker that has no lease to lose
 STARTING_BEAT_S = 0.25  # the interval of `beats` until the worker has attached and its processes have started
-GOODBYE_S = 5.0  # how long a stopping worker waits for its last outcomes to be recorded
+GOODBYE_S = 5.0  # how long a stopping worker waits at least for its session to be closed
+STOP_POLL_S = 0.1
 DIAGNOSIS_S = 1.0
+MOVING = "another node has fewer workers"
 REFUSALS = (grpc.StatusCode.UNAUTHENTICATED, grpc.StatusCode.PERMISSION_DENIED, grpc.StatusCode.INVALID_ARGUMENT)
 
 _log = logging.getLogger(__name__)
@@ -46,12 +52,13 @@ _log = logging.getLogger(__name__)
 
 @dataclass(slots=True)
 class _Connection:
-    """One call. `unsent` has the messages before the `Welcome`, and `why_ended` is set once the call is over."""
+    """One call. `progressed_s` is when the host last confirmed a part of the greeting. `why_ended` is "" while open."""
 
     node: str
     manifest: Manifest
     opened_s: float
-    unsent: list[FromWorker] = field(default_factory=list)
+    progressed_s: float = 0.0
+    unsent: SendQueue = field(default_factory=SendQueue)
     call: Any = None
     why_ended: str = ""
     has_said_goodbye: bool = False
@@ -81,7 +88,7 @@ class Worker:
         self._secret, self._epoch = secrets.token_bytes(32), 0
         self._connection: _Connection | None = None
         self._why_detached, self._problem = STARTING, ""
-        self._is_stopping = self._has_stopped_executor = self._has_left = False
+        self._is_stopping = self._has_left = False
         self._beat_now = threading.Event()
         self._connecting = WatchedThread("connection", self._connect_until_left, self._fail, self._hang_up, 0.0)
         self._beats = WatchedThread("beats", self._beat_until_stopped, self._fail, self._beat_now.set)
@@ -96,15 +103,26 @@ class Worker:
         self._connecting.start()
 
     def stop(self, grace_s: float, *, interrupt_when: Callable[[], bool] = lambda: False) -> None:
-        """Take no more tasks, wait for the running ones as `Executor.stop` does, report them and close the session."""
+        """Take no more tasks, wait for the running ones as `Executor.stop` does, report them and close the session.
+
+        Sets `failure` if some outcomes could not be recorded within the grace period.
+        """
+        deadline, session = time.monotonic() + grace_s, self._session
         with self._changed:
             self._is_stopping = True
             self._session.send(protocol.Leaving())
         self._executor.stop(grace_s, interrupt_when=interrupt_when)
         with self._changed:
-            self._has_stopped_executor = True
+            session.is_closing, stopped_s = True, time.monotonic()
             self._changed.notify_all()
-            self._changed.wait_for(lambda: self._has_left or not self._has_reason_to_stay(), GOODBYE_S)
+            while not self._has_left and self._has_reason_to_stay():
+                patient_until_s = deadline if deadline < math.inf else stopped_s + RECORDING_S * session.has_lease
+                is_patient = session.runs.unrecorded() and not interrupt_when()
+                if time.monotonic() >= max(stopped_s + GOODBYE_S, patient_until_s if is_patient else 0.0):
+                    break
+                self._changed.wait(STOP_POLL_S)
+            if keys := session.runs.unrecorded():
+                self._fail(Unrecorded(keys))
         self._connecting.stop()
         self._beats.stop()
 
@@ -153,14 +171,13 @@ class Worker:
         session = self._session
         while not self._beats.stopping.is_set():
             self._beat_now.clear()
-            if not self._has_stopped_executor:
+            if not session.is_closing:
                 self._examine_executor()
             if session.is_attached:
                 session.beat(self._status())
             patience_s = PATIENCE * session.lease_s if session.has_lease else ATTACH_S
-            if (connection := self._connection) and time.monotonic() > max(
-                connection.opened_s, session.renewed_s
-            ) + patience_s:
+            connection, overdue_s = self._connection, time.monotonic() - patience_s
+            if connection and max(connection.opened_s, connection.progressed_s, session.renewed_s) < overdue_s:
                 self._hang_up(f"it has not renewed the worker's lease for {patience_s:g} s")
             is_starting = self._problem == STARTING or not session.number
             beat_s = STARTING_BEAT_S if is_starting else session.lease_s / BEATS_PER_LEASE
@@ -205,13 +222,18 @@ class Worker:
             hello = protocol.Hello(
                 *identity, manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted], protocol.REVISION
             )
-            connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic(), [hello, *held])
+            connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic())
+            connection.unsent.put([hello, *held])
             connection.call = work(self._frames(connection), metadata=self._access.headers())
         why = "it has ended the connection"
         try:
             for frame in connection.call:
                 for message in protocol.decode_to_worker(frame):
                     self._receive(connection, message)
+                with self._changed:
+                    connection.unsent.received(frame)
+                    if connection.unsent.has_frame:
+                        self._changed.notify_all()
             self._has_left = connection.has_said_goodbye
         except msgspec.DecodeError as error:
             why = f"it has sent an invalid message: {error}"
@@ -223,7 +245,9 @@ class Worker:
                 self._connection, self._why_detached = None, f"it is not connected: node {connection.node}: {why}"
                 session.detached()
         if not (self._has_left or self._connecting.stopping.is_set()):
-            _log.warning("node %s: %s; reconnecting", connection.node, why)
+            _log.log(
+                logging.INFO if why == MOVING else logging.WARNING, "node %s: %s; reconnecting", connection.node, why
+            )
             self._nodes.rotate()
 
     def _why_refused(self, node: str, error: grpc.RpcError) -> str:
@@ -246,13 +270,23 @@ class Worker:
         match message:
             case protocol.NeedManifest():
                 with self._changed:
-                    connection.unsent.append(protocol.Declarations(connection.manifest.data))
+                    connection.unsent.put([protocol.Declarations(connection.manifest.data)])
                     self._changed.notify_all()
+            case protocol.Received():
+                with self._changed:
+                    connection.unsent.confirmed(message)
+                    if not self._session.is_attached:
+                        connection.progressed_s = time.monotonic()
+                    self._changed.notify_all()
+            case protocol.Move(api=api):
+                if not self._is_stopping and self._nodes.move_to(api):
+                    self._hang_up(MOVING)
             case protocol.Welcome():
                 _log.info("attached node=%s session=%d tasks=%d", message.host, message.session, len(message.adopted))
                 with self._status_lock:
                     self._statuses.start_again()
                 with self._changed:
+                    connection.unsent.has_window = bool(message.revision)
                     self._session.welcomed(message, connection.opened_s)
                     if self._is_stopping:
                         self._session.send(protocol.Leaving())
@@ -264,19 +298,21 @@ class Worker:
 
     def _frames(self, connection: _Connection) -> Iterator[bytes]:
         """Yield the frames of one call. gRPC asks for the next when it has sent one, so slow links get larger ones."""
-        session = self._session
-        while not connection.why_ended:
+        session, unsent = self._session, connection.unsent
+        while True:
             with self._changed:
-                is_idle = self._has_stopped_executor and not session.runs.has_unfinished
-                is_goodbye_due = is_idle and session.is_attached and not connection.has_said_goodbye
-                if (wait_s := session.wait_s()) != 0.0 and not (connection.unsent or is_goodbye_due):
-                    if not connection.why_ended:
-                        self._changed.wait(wait_s)
+                if connection.why_ended:
+                    return
+                is_goodbye_due = session.may_close and not connection.has_said_goodbye
+                if is_goodbye_due or session.wait_s() == 0.0:
+                    unsent.put(session.take_messages())
+                if not (unsent.has_frame or is_goodbye_due):
+                    self._changed.wait(session.wait_s())
                     continue
-                messages, connection.unsent = connection.unsent, []
-                if session.is_attached and not connection.why_ended:
-                    messages += session.take_messages()
-            if is_goodbye_due:
-                connection.has_said_goodbye = True
-                messages.append(protocol.Goodbye(self._status()))
-            yield from encode_frames(messages)
+                frame = None if is_goodbye_due else unsent.take_frame()
+            if frame is not None:
+                yield frame
+            else:
+                goodbye, connection.has_said_goodbye = protocol.Goodbye(self._status()), True
+                with self._changed:
+                    unsent.put([goodbye])

@@ -74,7 +74,7 @@ class Guest:
     def __init__(self, world: World, name: str, *, is_special: bool) -> None:
         self._world, self.name, self.is_special = world, name, is_special
         self.is_alive, self.paused_until_s = True, 0.0
-        self.is_stopping = self.loses_welcome = self._has_stopped_executor = False
+        self.is_stopping = self.loses_welcome = False
         self.cut_until_s = self.answer_delay_s = 0.0
         self.records: dict[int, Record] = {}
         self.claims: dict[int, int] = {}
@@ -85,7 +85,7 @@ class Guest:
         self._secret, self._epoch = world.chance.randbytes(32), 0
         self._next_host = world.chance.randrange(world.scenario.nodes)
         self._send_s = self._beat_s = float("inf")
-        self._failures = 0
+        self._failures = self._moves = 0
         self.revision = 0 if world.scenario.seed % 7 == 6 else protocol.REVISION  # as a worker of 0.7 is treated
         world.after(START_S, self._connect, self)
         self._beat_in(START_S)
@@ -144,7 +144,7 @@ class Guest:
         if self.state.runs.has_unfinished:
             self._world.after(0.02, self._await_executor, self)
         else:
-            self._has_stopped_executor = True
+            self.state.is_closing = True
             self.send_soon()
             has_reason_to_stay = self.state.is_attached or bool(self.state.runs)
             self._world.after(worker.GOODBYE_S * has_reason_to_stay, self._give_up, self)
@@ -196,6 +196,11 @@ class Guest:
         match message:
             case protocol.NeedManifest():
                 link.up.send([protocol.Declarations(self._manifest.data)])
+            case protocol.Move():
+                if not self.is_stopping and self._moves < world.scenario.nodes:
+                    self._moves += 1
+                    world.invariants.checks["guest asked to move"] += 1
+                    link.hang_up()
             case protocol.Welcome() if self.loses_welcome:
                 self.loses_welcome = False
                 world.invariants.checks["welcome lost"] += 1
@@ -219,8 +224,7 @@ class Guest:
             self._world.at(at, partial(self._send, at), self)
 
     def _is_goodbye_due(self) -> bool:
-        is_idle = self._has_stopped_executor and not self.state.runs.has_unfinished
-        return is_idle and self.state.is_attached and self.link is not None and not self.link.has_said_goodbye
+        return self.state.may_close and self.link is not None and not self.link.has_said_goodbye
 
     def _send(self, at: float) -> None:
         if at != self._send_s:

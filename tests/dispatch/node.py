@@ -47,6 +47,29 @@ class _Settings:
     history_mb: int = 0
 
 
+class _Others:
+    """Stands for `OtherNodes`. Only in some seeds does a node see the others' guests, and ask its own to move."""
+
+    def __init__(self, world: World, node: Node, directory: Any) -> None:
+        self._world, self._node = world, node
+        self.older_than, self.refresh_workers = lambda _feature: [], lambda: None
+        self.directory_with_own = lambda: directory
+
+    @property
+    def connected(self) -> list[Any]:
+        others = (
+            each for each in self._world.living() if each is not self._node and self._world.scenario.seed % 4 == 3
+        )
+        return [
+            SimpleNamespace(
+                api=each.name,
+                index=each.thread.summary,
+                workers=[SimpleNamespace(manifest=one.manifest.digest.hex()) for one in each.hosting.workers.connected],
+            )
+            for each in others
+        ]
+
+
 class Node(FlowSite):
     """No other node receives what a node sends while it `is_mute`, and it receives nothing while it `is_deaf`.
 
@@ -78,8 +101,6 @@ class Node(FlowSite):
         )
         limits = SimpleNamespace(rules=lambda: world.rules, state=LimitsState, has_changed=Event())
         limits.table = SimpleNamespace(state=LimitsState())
-        others = SimpleNamespace(older_than=lambda _feature: [], refresh_workers=lambda: None)
-        others.directory_with_own = lambda: directory
         parts: dict[str, Any] = {
             "settings": _Settings(name, name),
             "timings": Timings(check_for_s=2.5),
@@ -90,7 +111,7 @@ class Node(FlowSite):
             "directory": lambda: directory,
             "limits": limits,
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT, routing=()),
-            "others": others,
+            "others": _Others(world, self, directory),
             "result_floor": lambda: RESULT_FLOOR if world.scenario.seed % 5 == 4 else 0,
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)

@@ -90,6 +90,7 @@ class State:
     paused_kinds: set[str] = field(default_factory=set)
     cancelled: int = 0
     in_flight_bytes: dict[str, int] = field(default_factory=dict)
+    unwritten_bytes: int = 0
     batches: dict[str, Batch] = field(default_factory=dict)
     limits_by_handler: dict[str, list[Limit]] = field(default_factory=dict)
     permits: TaskPermits = field(default_factory=lambda: TaskPermits(Account(PermitsTable())))

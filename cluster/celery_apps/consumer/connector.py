@@ -25,7 +25,7 @@ from quorate.cluster.celery_apps.consumer.links import Link
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.broadcasts import Broadcasts, Listener
 from quorate.cluster.values.broadcasts import Broadcast
-from quorate.cluster.values.errors import QuorateError, Refused
+from quorate.cluster.values.errors import QuorateError, Refused, Unrecorded
 from quorate.cluster.worker.node_list import NodeList
 from quorate.cluster.worker.worker import Worker
 from quorate.executor import ExecutorError
@@ -93,6 +93,8 @@ class Session(logging.Handler):
             self._unsent.put(links.Failed(str(error)))
         finally:
             worker.stop(0.0)
+            if isinstance(worker.failure, Unrecorded):
+                self._unsent.put(links.Log(logging.ERROR, str(worker.failure)))
             self.has_ended = True
 
 

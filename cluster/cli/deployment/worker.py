@@ -20,7 +20,7 @@ from quorate.cluster.cli.outcome import EXIT_FAILED, EXIT_REFUSED, error_exit
 from quorate.cluster.cli.terminal import echo
 from quorate.cluster.values.configuration.module_sources import CeleryOptions, module_sources
 from quorate.cluster.values.definition import help_of, option
-from quorate.cluster.values.errors import SettingsError
+from quorate.cluster.values.errors import SettingsError, Unrecorded
 from quorate.cluster.values.settings import GRACE_MAX_S, QUEUES_NEED_APP, NodeSettings
 from quorate.cluster.values.timings import GATHER_GAP_S
 from quorate.executor import ExecutorError, HandlerLoadError
@@ -95,7 +95,7 @@ def worker(
         raise error_exit("no cluster given: use --api HOST:PORT, or set QUORATE_API", EXIT_REFUSED)
     try:
         _serve(settings, shutdown, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
-    except HandlerLoadError as error:
+    except (HandlerLoadError, Unrecorded) as error:
         raise error_exit(str(error), EXIT_FAILED) from None
     except (ExecutorError, SettingsError) as error:
         raise error_exit(str(error), EXIT_REFUSED) from None
@@ -162,3 +162,4 @@ def _run(program: Worker, settings: WorkerSettings, shutdown: Shutdown) -> None:
         finally:
             grace_s = shutdown.start(is_requested=stop.is_set and start.done())
             program.stop(grace_s, interrupt_when=shutdown.is_repeated)
+    program.wait(0.0)

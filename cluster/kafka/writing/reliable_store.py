@@ -43,7 +43,8 @@ class ReliableStore(Generic[Context]):
     """The pending writes of one thread.
 
     `on_answer()` is called, from any thread, when answers have arrived. `is_wanted(context, index)` is called before
-    each attempt, and the record is dropped if it returns false. `retries` counts the records that were sent again.
+    each attempt, and the record is dropped if it returns false. `retries` counts the records that were sent again,
+    and `pending_bytes` is the size of those that Kafka has not acknowledged.
     """
 
     def __init__(
@@ -57,11 +58,12 @@ class ReliableStore(Generic[Context]):
         self._is_wanted = is_wanted
         self._answered: deque[tuple[_Write[Context], list[Answer]]] = deque()  # filled by any thread
         self._to_retry: list[tuple[float, _Write[Context]]] = []
-        self.retries = 0
+        self.retries = self.pending_bytes = 0
         self._log_throttle = LogThrottle()
 
     def store(self, context: Context, topic: str, records: Sequence[Record], *, partition: int | None = None) -> None:
         """Start writing records to `partition`, or to the partitions of their keys if it is None."""
+        self.pending_bytes += _size(records)
         self._send(_Write(context, topic, records, range(len(records)), partition))
 
     def stored(self, now: float) -> list[tuple[Context, list[int]]]:
@@ -73,6 +75,7 @@ class ReliableStore(Generic[Context]):
             if failed := {at: reason for at, reason in answers if reason is not None}:
                 self._retry_later(write.only(list(failed)), next(iter(failed.values())), now)
             if acknowledged:
+                self.pending_bytes -= sum(len(write.records[at][1]) for at, reason in answers if reason is None)
                 found.append((write.context, acknowledged))
         return found
 
@@ -97,11 +100,17 @@ class ReliableStore(Generic[Context]):
     def _send(self, write: _Write[Context]) -> None:
         if self._is_wanted is not None:
             wanted = [at for at, index in enumerate(write.indexes) if self._is_wanted(write.context, index)]
+            if len(wanted) < len(write.indexes):
+                before, write = _size(write.records), write.only(wanted)
+                self.pending_bytes -= before - _size(write.records)
             if not wanted:
                 return
-            write = write if len(wanted) == len(write.indexes) else write.only(wanted)
         self._producer.send(write.topic, write.records, partial(self._receive, write), write.partition)
 
     def _receive(self, write: _Write[Context], answers: list[Answer]) -> None:
         self._answered.append((write, answers))
         self._on_answer()
+
+
+def _size(records: Sequence[Record]) -> int:
+    return sum(len(value) for _, value in records)

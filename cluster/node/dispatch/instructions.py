@@ -259,6 +259,10 @@ class NodeState(Protocol):
     def in_flight_bytes(self) -> Mapping[str, int]:
         """The total size of the records in flight, by handler."""
 
+    @property
+    def unwritten_bytes(self) -> int:
+        """The memory for the results, retries and dead letters of all executors here that Kafka has not stored yet."""
+
     def batch(self, handler: str) -> Batch | None:
         """Return the handler's `batch` option, if this node has the handler."""
 

@@ -51,7 +51,7 @@ IDLE_TICK_S = 0.25  # the longest sleep otherwise
 QUIET_TICK_S = 2.0  # the longest sleep once the node has had no task and no input for this long
 DRAIN_POLL_S = 0.02
 WAITERS_EXPECTED_S = 30.0  # how long no mark is delayed after a caller has waited
-IN_FLIGHT_BYTES_MAX = 256 << 20  # no task starts while the records in flight take more memory than this
+IN_FLIGHT_BYTES_MAX = 256 << 20  # no task starts while the records in flight and the unwritten results take more
 NEVER_STARTED = (Status.RETURNED, Status.EXPIRED, Status.UNKNOWN_HANDLER)
 
 
@@ -172,7 +172,9 @@ class ExecutorFlow:
     def dispatch(self, now: float, wall_ms: int) -> None:
         """Start as many tasks as the executor has room for."""
         if self.may_start and self.feed.rounds.has_candidates():
-            free_bytes = IN_FLIGHT_BYTES_MAX - self.tasks.life.in_flight_bytes.total()
+            free_bytes = (
+                IN_FLIGHT_BYTES_MAX - self.tasks.life.in_flight_bytes.total() - self.tasks.state.unwritten_bytes
+            )
             self.execute(self.feed.dispatch(self.tasks.capacity(), free_bytes, now, wall_ms), now)
 
     def send(self, now: float, *, has_mark_waiters: bool) -> None:

@@ -20,7 +20,7 @@ import secrets
 import threading
 import time
 from collections import deque
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from pyroaring import BitMap64
@@ -189,12 +189,17 @@ class FlowThread:
         with self.shared.turn_lock:
             return self._queues.open_offsets(handler, tenant)
 
-    def drain(self, timeout_s: float) -> bool:
-        """Wait until every task that has run on the node is marked and completed. Return False at the deadline."""
-        deadline = time.monotonic() + timeout_s
-        while len(self.own.tasks) and self._thread.is_alive() and time.monotonic() < deadline:
+    def drain(self, timeout_s: float, is_patient: Callable[[], bool]) -> list[int]:
+        """Wait until no task is in flight in the node's executor, and return the keys of the unrecorded outcomes.
+
+        After `timeout_s`, only those are waited for, and only while `is_patient`.
+        """
+        deadline, tasks = time.monotonic() + timeout_s, self.own.tasks
+        while len(tasks) and self._thread.is_alive():
+            if time.monotonic() >= deadline and not (tasks.unrecorded() and is_patient()):
+                break
             time.sleep(DRAIN_POLL_S)
-        return not len(self.own.tasks)
+        return tasks.unrecorded()
 
     def _run(self) -> None:
         while not self._thread.stopping.is_set():
@@ -223,6 +228,7 @@ class FlowThread:
         own.receive(now)
         self._include_workers(now)
         queues.collect_woken()
+        self.in_flight.unwritten_bytes = sum(flow.tasks.unwritten_bytes for flow in (own, *self._workers))
         own.dispatch(now, wall_ms)
         if self._workers:
             self._dispatch_to_workers(now, wall_ms)

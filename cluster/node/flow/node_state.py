@@ -113,10 +113,12 @@ class AllInFlight:
     Attributes:
         lives: One for each executor. Replaced as a whole.
         predecessors: See `NodeState.predecessors`.
+        unwritten_bytes: See `NodeState.unwritten_bytes`. The flow thread updates it before it dispatches.
     """
 
     def __init__(self) -> None:
         self.lives: Sequence[TaskLife] = ()
+        self.unwritten_bytes = 0
         self.predecessors: dict[int, int] = {}
 
     def __contains__(self, key: object) -> bool:
@@ -162,6 +164,10 @@ class LiveNodeState:
         self.predecessors = all_in_flight.predecessors
         self.checked_at: dict[int, float] = {}
         self.lost: Callable[[], Mapping[int, str]] = dict
+
+    @property
+    def unwritten_bytes(self) -> int:
+        return self.in_flight.unwritten_bytes
 
     @property
     def rules(self) -> OperatorRules:

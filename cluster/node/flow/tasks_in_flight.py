@@ -36,7 +36,7 @@ from quorate.cluster.node.lifecycle.events import (
 )
 from quorate.cluster.node.lifecycle.instructions import ReturnPermits
 from quorate.cluster.node.lifecycle.life_driver import LifeDriver
-from quorate.cluster.node.lifecycle.live_task import Record, State
+from quorate.cluster.node.lifecycle.live_task import RECORDING, Record, State
 from quorate.cluster.node.lifecycle.record_classifier import Arrival, RecordClassifier, Undecodable
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
@@ -61,7 +61,7 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the state machine to the executor, the ledger and Kafka.
 
-    Any thread may call `retried`, `died`, `envelope`, `origin`, `keys` and `can_wait`.
+    Any thread may call `retried`, `died`, `envelope`, `origin`, `keys`, `unrecorded` and `can_wait`.
 
     Attributes:
         life: The state machine.
@@ -127,6 +127,14 @@ class TasksInFlight:
             "mark_retries": self._driver.ledger_retries,
             "store_retries": self._driver.store.retries,
         }
+
+    @property
+    def unwritten_bytes(self) -> int:
+        return 2 * self._driver.store.pending_bytes  # the Kafka library has a copy
+
+    def unrecorded(self) -> list[int]:
+        """Return the keys of the tasks whose runs have ended, and whose outcomes the ledger does not have yet."""
+        return [key for key in self.keys(len(self)) if self.life.state(key) in RECORDING]
 
     def retried(self) -> dict[str, int]:
         """Return the number of retries by handler."""

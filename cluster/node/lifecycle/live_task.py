@@ -89,6 +89,7 @@ class State(enum.StrEnum):  # a StrEnum, because its hash is faster than that of
 
 
 IN_EXECUTOR = frozenset({State.RUNNING, State.RUNNING_UNCLAIMED, State.CLAIMING_RUN})  # running, or about to
+RECORDING = frozenset({State.STORING_RESULT, State.STORING_RETRY, State.STORING_DEAD, State.MARKING, State.FAILING})
 
 
 class Ending(enum.Enum):

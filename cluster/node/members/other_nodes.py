@@ -25,6 +25,7 @@ class OtherNodes:
 
     Attributes:
         protocols: The link protocols that were known at the last `refresh`, by session; see `node_versions.py`.
+        connected: What the last `refresh` returned.
     """
 
     def __init__(self, ledger: KeyService, catalog: WorkerCatalog | None = None) -> None:
@@ -34,6 +35,7 @@ class OtherNodes:
         self._recent: Sequence[NodeNews] = ()
         self._own = NodeNews()
         self._directory = self._directory_with_own = EMPTY_DIRECTORY  # replaced as a whole
+        self.connected: Sequence[NodeNews] = ()
         self.protocols: Mapping[int, int] = {}  # replaced as a whole
 
     def news(self) -> list[NodeNews]:
@@ -91,4 +93,5 @@ class OtherNodes:
         self._recent, self._own = [news for _, _, news in recent], own or self._own
         self.refresh_workers()
         self.protocols = self._versions().protocols([self.protocols, *(news.protocols for _, _, news in recent)])
-        return [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]
+        self.connected = [news for age_s, peer, news in recent if age_s < STATUS_CURRENT_S and peer not in away]
+        return list(self.connected)

@@ -6,6 +6,8 @@ and then starts the parts that use the topics.
 
 from __future__ import annotations
 
+import math
+import time
 from collections.abc import Callable
 from enum import Enum, auto
 from typing import Protocol
@@ -26,6 +28,7 @@ from quorate.cluster.node.parts.running_parts import RunningParts
 from quorate.cluster.node.topics.lost_dependencies import LostDependencies
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.values.log.topics import dead_topic
+from quorate.cluster.values.timings import RECORDING_S
 from quorate.cluster.watched_thread import WatchedThread
 
 LEAVE_S = 6.0  # timeout for handing over the partitions
@@ -96,7 +99,7 @@ class Parts:
 
     1. Call `stop_dispatching`.
     2. Stop the executor. That blocks while tasks finish, so another thread may call `hand_over` in the meantime.
-    3. Call `stop`, which also hands over the partitions if that has not happened yet.
+    3. Call `await_outcomes`, and then `stop`, which also hands over the partitions if that has not happened yet.
     """
 
     def __init__(self, local: LocalParts) -> None:
@@ -189,12 +192,21 @@ class Parts:
         """Claim this node's running tasks in the ledger, and then pass its partitions to the other nodes."""
         self._running.partition_keeper.leave(LEAVE_S)
 
-    def stop(self, marks_within_s: float) -> None:
-        """Hand over the partitions and stop the remaining parts.
+    def await_outcomes(self, least_s: float, until_s: float, interrupt_when: Callable[[], bool]) -> list[int]:
+        """Wait for the outcomes of the finished runs to be recorded, and return the keys of those that are not.
 
-        Before that, wait up to `marks_within_s` for the ledger to mark the tasks that have finished.
+        If `until_s` is infinite, the wait lasts at most `RECORDING_S`, and ends when the node loses its quorum.
         """
-        self._running.flow.drain(marks_within_s)
+        keeper, default_s = self._running.partition_keeper, time.monotonic() + RECORDING_S
+
+        def is_patient() -> bool:
+            deadline = until_s if until_s < math.inf else 0.0 if keeper.is_cut_off else default_s
+            return not interrupt_when() and time.monotonic() < deadline
+
+        return self._running.flow.drain(least_s, is_patient)
+
+    def stop(self) -> None:
+        """Hand over the partitions and stop the remaining parts."""
         self.hand_over()
         for service in reversed(self._services):
             service.stop()

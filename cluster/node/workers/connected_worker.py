@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import time
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
@@ -45,6 +46,7 @@ from quorate.consensus.guest_ledger import GuestLedger
 from quorate.executor import Handler, Label
 
 GOODBYE_S = 3.0  # for each step of recording a worker's last outcomes and closing its session
+ASK_AGAIN_S = 300.0  # after a worker has declined to move
 SILENT_BEATS = 3  # a worker that has missed this many beats may be dead, and gets no more tasks
 
 _log = logging.getLogger(__name__)
@@ -121,6 +123,7 @@ class ConnectedWorker:
         self._connection = connection
         self._attachment = attachment._replace(runs=())
         self._labels: Sequence[Label] | None = None
+        self._next_move_s = 0.0 if hello.revision else math.inf
         context = _WorkerContext(
             settings=replace(node.settings, name=hello.name, listen=f"worker-{self.registration.session}"),
             timings=node.timings,
@@ -150,7 +153,8 @@ class ConnectedWorker:
         self._limits = ExecutorLimits()
         self._shares = SharedTotals(self._limits, self._ledger, self.executor, self.flow, failed=self._failed)
         adopted = [run.ticket.key for run in attachment.runs]
-        self.executor.send(protocol.Welcome(node.settings.name, self._ledger.session, node.timings.lease_s, adopted))
+        session = self._ledger.session, node.timings.lease_s
+        self.executor.send(protocol.Welcome(node.settings.name, *session, adopted, protocol.REVISION))
 
     def start(self) -> None:
         self._ledger.leased_until_s = self._attachment.greeted_s + self._host.context.timings.lease_s
@@ -199,6 +203,14 @@ class ConnectedWorker:
             self._labels = labels
             self.executor.send(protocol.Tell([label for label in labels if label.handler in self.handlers]))
 
+    @property
+    def may_move(self) -> bool:
+        return self.is_taking and time.monotonic() >= self._next_move_s
+
+    def ask_to_move(self, api: str) -> None:
+        self._next_move_s = time.monotonic() + ASK_AGAIN_S
+        self.executor.send(protocol.Move(api))
+
     def take_beat(self) -> tuple[int, float] | None:
         """Return the number of a `Beat` that is new since the last call, and when it arrived."""
         return self._beats.pop() if self._beats else None
@@ -235,7 +247,7 @@ class ConnectedWorker:
     def _leave(self) -> None:
         """Give back the tasks that have not been sent to the worker, and take no more."""
         if not self.is_leaving:
-            self.is_leaving = True
+            self.is_leaving = self.executor.is_leaving = True
             self.flow.stop_running()
 
     def _close_session(self) -> None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterable, Iterator
 
-from quorate.cluster.values.workers.protocol import ToWorker, encode_frames
+from quorate.cluster.values.workers.protocol import Received, ToWorker
+from quorate.cluster.values.workers.send_queue import SendQueue
 
 MESSAGES_MAX = 100_000  # the tasks among them are bounded by the limit on the records in flight
 
@@ -22,20 +23,34 @@ class Connection:
         self.why_closed = ""
         self.is_finished = False
         self._changed = threading.Condition()
-        self._messages: list[ToWorker] = []
+        self._queue = SendQueue()
 
     def put(self, messages: Iterable[ToWorker]) -> None:
         with self._changed:
-            if len(self._messages) > MESSAGES_MAX:
+            if len(self._queue) > MESSAGES_MAX:
                 self.close("the worker does not read its messages")
             elif not self.why_closed:
-                self._messages += messages
+                self._queue.put(messages)
                 self._changed.notify()
+
+    def use_window(self) -> None:
+        self._queue.has_window = True
+
+    def received(self, frame: bytes) -> None:
+        with self._changed:
+            self._queue.received(frame)
+            if self._queue.has_frame:
+                self._changed.notify()
+
+    def confirmed(self, message: Received) -> None:
+        with self._changed:
+            self._queue.confirmed(message)
+            self._changed.notify()
 
     def close(self, why: str) -> None:
         """End the connection, and drop the messages that were not sent. The first reason is kept."""
         with self._changed:
-            self.why_closed, self._messages = self.why_closed or why, []
+            self.why_closed, self._queue = self.why_closed or why, SendQueue()
             self._changed.notify()
 
     def finish(self) -> None:
@@ -45,8 +60,8 @@ class Connection:
     def frames(self) -> Iterator[bytes]:
         while True:
             with self._changed:
-                self._changed.wait_for(lambda: self._messages or self.why_closed)
-                messages, self._messages = self._messages, []
-            if not messages:
-                return
-            yield from encode_frames(messages)
+                self._changed.wait_for(lambda: self._queue.has_frame or self.why_closed)
+                if self.why_closed:
+                    return
+                frame = self._queue.take_frame()
+            yield frame

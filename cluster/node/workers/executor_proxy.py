@@ -57,6 +57,7 @@ PROFILES_MAX = 50_000
 RUNNING_MAX = 20_000
 SETTLE_S = 0.1  # the least time between two `Settled` messages
 OUTPUT_CHARACTERS_MAX = 20_000
+SHARED_BYTES_MIN = 256  # larger arguments are sent only as part of the ticket
 _TASK_BYTES = 200  # without its arguments and its ticket
 _UNDESCRIBED = Obstacle(ObstacleKind.SLOTS, detail=Lane.CPU_SHORT)
 
@@ -79,6 +80,7 @@ class ExecutorProxy:
 
     Attributes:
         life: The worker's tasks in flight. Set it before any other use.
+        is_leaving: Set this when the worker is waiting to be told that its last outcomes are recorded.
     """
 
     life: TaskLife
@@ -93,6 +95,7 @@ class ExecutorProxy:
         reports: TaskReports,
     ) -> None:
         self.handlers = handlers
+        self.is_leaving = False
         self.waiting_tasks: tuple[int, ...] = ()
         self._registration = registration
         self._revision = revision
@@ -154,7 +157,7 @@ class ExecutorProxy:
 
     def _send_tasks(self, tasks: Sequence[Task], tickets: list[bytes], counts: Counter[HandlerKind]) -> None:
         clocks, keys = (time.monotonic(), wall_clock_ms()), [task.seq for task in tasks]
-        sizes = [2 * len(ticket) for ticket in tickets] or [
+        sizes = [_TASK_BYTES + len(ticket) for ticket in tickets] or [
             _TASK_BYTES + len(task.arguments) + len(task.metadata) + len(task.after) for task in tasks
         ]
         with self._lock:
@@ -162,7 +165,18 @@ class ExecutorProxy:
             self._unaccounted.append((self._sent, counts))
             self._open |= dict.fromkeys(keys, bool(tickets))
             self._unsettled.difference_update(keys)  # the worker would forget the new run instead
-            self._unsent += (protocol.Run(list(tasks[part]), tickets[part], *clocks) for part in protocol.parts(sizes))
+            self._unsent += (self._run(list(tasks[part]), tickets[part], *clocks) for part in protocol.parts(sizes))
+
+    def _run(self, tasks: list[Task], tickets: list[bytes], monotonic_s: float, wall_ms: int) -> protocol.Run:
+        arguments_at = {}
+        for index, ticket in enumerate(tickets if self._revision else ()):
+            arguments = tasks[index].arguments
+            if len(arguments) >= SHARED_BYTES_MIN and (start := ticket.find(arguments)) >= 0:
+                tasks[index], arguments_at[index] = (
+                    tasks[index]._replace(arguments=b""),
+                    (start, start + len(arguments)),
+                )
+        return protocol.Run(tasks, tickets, monotonic_s, wall_ms, arguments_at)
 
     @property
     def oldest_offer_s(self) -> float:
@@ -188,12 +202,12 @@ class ExecutorProxy:
         """Do nothing, because the worker counts the lease on its own clock."""
 
     def flush(self, now: float) -> None:
-        if self._next_settle_s == math.inf:
+        if self._next_settle_s == math.inf or self.is_leaving:
             self._next_settle_s = now
         if names := [name for name, is_asked in list(self._undescribed.items()) if not is_asked]:
             self._undescribed |= dict.fromkeys(names, True)
             self.send(protocol.Describe(names))
-        elif self._unsent:
+        elif self._unsent or (self.is_leaving and self._unsettled):
             self.send()
 
     # Calls of any thread.

@@ -32,6 +32,7 @@ from quorate.cluster.node.members import workers_table
 from quorate.cluster.node.members.worker_catalog import WorkerCatalog
 from quorate.cluster.node.workers.connected_worker import Attachment, ConnectedWorker, Host
 from quorate.cluster.node.workers.connection import Connection
+from quorate.cluster.node.workers.spreading import SPREAD_EVERY_S, surplus
 from quorate.cluster.node.workers.worker_load import WorkerTotals
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.workers.manifest import Manifest
@@ -67,7 +68,7 @@ class HostedWorkers:
         self._ended_histories: list[tuple[str, HistoryBuffer]] = []
         self._ended_counts: dict[str, Counter[str]] = {"counters": Counter(), "retried": Counter(), "died": Counter()}
         self._cancellations = 0
-        self._renew_at = 0.0
+        self._renew_at = self._spread_at = 0.0
         self._has_changed = threading.Event()
         self._thread = OnDemandThread("workers", self._run, context.failed)
         self.wake = self._has_changed.set
@@ -185,7 +186,21 @@ class HostedWorkers:
         if now >= self._renew_at:
             self._renew_at = now + self._context.timings.lease_s / BEATS_PER_LEASE
             self._renew()
+        if now >= self._spread_at and self._spread():
+            self._spread_at = now + SPREAD_EVERY_S
         return self._renew_at - now
+
+    def _spread(self) -> bool:
+        """Ask the least busy workers to move to nodes that have fewer. Return whether any was asked."""
+        taking = [worker for worker in self.connected if worker.is_taking]
+        moves = surplus(Counter(worker.manifest.digest.hex() for worker in taking), self._context.others.connected)
+        has_asked = False
+        for manifest, (api, count) in moves.items():
+            movable = (each for each in taking if each.may_move and each.manifest.digest.hex() == manifest)
+            for worker in sorted(movable, key=lambda each: each.flow.load())[:count]:
+                worker.ask_to_move(api)
+                has_asked = True
+        return has_asked
 
     def _apply_disabled(self, workers: Sequence[ConnectedWorker]) -> None:
         disabled = self._context.limits.table.state.paused_names(Kind.SOURCE)
@@ -201,10 +216,8 @@ class HostedWorkers:
             )
 
     def _end_finished(self) -> None:
-        workers, table = (
-            self.connected,
-            self.catalog.table,
-        )  # read first, so that the ledger knows each of their sessions
+        workers = self.connected  # read first, so that the ledger knows each of their sessions
+        table = self.catalog.table
         sessions = {each.number for each in self._context.ledger.sessions() if each.open}
         self._end([worker for worker in workers if worker.is_broken], "an internal error has occurred")
         self._end(

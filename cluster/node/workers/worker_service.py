@@ -74,7 +74,7 @@ class _Call:
         self._workers = workers
         self._context = context
         self._authorize = authorize
-        self._messages = (message for frame in frames for message in protocol.decode_from_worker(frame))
+        self._messages = self._decode(frames)
         self._connection = Connection()
         self._code = grpc.StatusCode.UNAVAILABLE
 
@@ -85,6 +85,15 @@ class _Call:
             yield from connection.frames()
         if not connection.is_finished and self._context.is_active():
             self._context.abort(self._code, connection.why_closed)
+
+    def _decode(self, frames: Iterator[bytes]) -> Iterator[FromWorker]:
+        for frame in frames:
+            self._connection.received(frame)
+            for message in protocol.decode_from_worker(frame):
+                if type(message) is protocol.Received:
+                    self._connection.confirmed(message)
+                else:
+                    yield message
 
     def _receive(self) -> None:
         worker, why = None, "the worker has ended the connection"
@@ -120,6 +129,8 @@ class _Call:
             if not (0 < len(hello.name) <= NAME_CHARACTERS_MAX and hello.name.isprintable()):
                 raise _Rejected(f"a worker's name must have 1 to {NAME_CHARACTERS_MAX} printable characters")
             self._workers.require_open()
+            if hello.revision:
+                self._connection.use_window()
             held = self._held(hello)
             return self._workers.attach(hello, greeted_s, self._manifest(hello), held, self._connection)
         finally:

@@ -6,10 +6,11 @@ A connection is one streaming gRPC call, and each gRPC message is a *frame*: a m
     host -> worker   NeedManifest, which Declarations answers, if the cluster does not have the worker's manifest
     host -> worker   Welcome
     from then on     Run and the other commands, Report of outcomes and room, and Beat, which Lease answers
-    at the end       Leaving, and Goodbye after the last outcome
+    at the end       Leaving, and Goodbye once the last outcome is Settled
 
 A receiver ignores further fields of a message, so a later version may append some. The executor's named tuples have no
-such tolerance. Changing one of them, or adding a message, needs a new `PROTOCOL`, and hosts must keep the old ones.
+such tolerance. Changing one of them needs a new `PROTOCOL`, and hosts must keep the old ones. A new message needs a new
+`REVISION`, and is sent only to a peer that has announced it.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ from quorate.executor.internal_api import EDGES_S, PoolState, RunningTask
 PROTOCOL = 1
 REVISION = 1  # 0 before version 0.8
 SERVICE, METHOD = "quorate.v1.WorkerSessions", "Work"
-FRAME_BYTES = 2 << 20  # a frame ends with the first message that takes it beyond this size
+FRAME_BYTES = 256 << 10  # a frame ends with the first message that takes it beyond this size
 BEATS_PER_LEASE = 10
 TEXT_CHARACTERS_MAX = 500
 INTERRUPTED_MAX = 10_000
@@ -134,11 +135,12 @@ class Hello(_Message, frozen=True):
         digest: The digest of the worker's manifest.
         held: The number of `Held` messages that follow.
         interrupted: The keys of the latest runs that had started when a host stopped them.
-        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease.
+        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move` and
+            `Run.arguments_at`.
     """
 
     protocol: int
-    name: Text
+    name: str
     version: Text
     secret: Annotated[bytes, Meta(min_length=16, max_length=64)]
     epoch: Count
@@ -220,6 +222,7 @@ class Welcome(_Message, frozen=True):
     session: int
     lease_s: float
     adopted: list[int]
+    revision: int = 0
 
 
 class Lease(_Message, frozen=True):
@@ -229,12 +232,16 @@ class Lease(_Message, frozen=True):
 
 
 class Run(_Message, frozen=True):
-    """Tasks to run, each with its ticket, or without `tickets` to check. Their times refer to the host's clocks."""
+    """Tasks to run, each with its ticket, or without `tickets` to check. Their times refer to the host's clocks.
+
+    `arguments_at` has the start and the end of the arguments in the ticket, by index, for tasks that come without them.
+    """
 
     tasks: list[Task]
     tickets: list[bytes]
     monotonic_s: float
     wall_ms: int
+    arguments_at: dict[int, tuple[int, int]] = {}
 
 
 class Settled(_Message, frozen=True):
@@ -275,6 +282,18 @@ class Describe(_Message, frozen=True):
     handler_kinds: list[HandlerKind]
 
 
+class Move(_Message, frozen=True):
+    """Asks the worker to connect to the node with this API address, which has fewer workers. It may decline."""
+
+    api: str
+
+
+class Received(_Message, frozen=True):
+    """Confirms the frames that have arrived on this connection, in either direction; see `send_queue.py`."""
+
+    total_bytes: Count
+
+
 class AskRunning(_Message, frozen=True):
     number: int
     count: int
@@ -293,8 +312,23 @@ class AskPlace(_Message, frozen=True):
 
 
 Question = AskRunning | AskUse | AskPlace
-FromWorker = Hello | Held | Declarations | Report | Beat | Reply | Leaving | Goodbye
-ToWorker = NeedManifest | Welcome | Lease | Run | Settled | Stop | Return | Tune | Tell | Expect | Describe | Question
+FromWorker = Hello | Held | Declarations | Report | Beat | Reply | Leaving | Goodbye | Received
+ToWorker = (
+    NeedManifest
+    | Welcome
+    | Lease
+    | Run
+    | Settled
+    | Stop
+    | Return
+    | Tune
+    | Tell
+    | Expect
+    | Describe
+    | Question
+    | Move
+    | Received
+)
 
 # Both raise `msgspec.DecodeError`.
 decode_from_worker = msgspec.msgpack.Decoder(list[FromWorker]).decode

@@ -74,11 +74,14 @@ class InFlight(Hold):
 
     def begin_round(self, bytes_free: int) -> None:
         self._bytes_left, self._bytes_taken = bytes_free, {}
-        self._bytes_max = bytes_free + sum(self._node.in_flight_bytes.values())
+        self._bytes_max = bytes_free + self._bytes_used()
 
     def poll(self, now: float, wall_ms: int) -> None:
         """Follow the tasks that have arrived or ended since the round."""
-        self.begin_round(self._bytes_max - sum(self._node.in_flight_bytes.values()))
+        self.begin_round(self._bytes_max - self._bytes_used())
+
+    def _bytes_used(self) -> int:
+        return sum(self._node.in_flight_bytes.values()) + self._node.unwritten_bytes
 
     def took(self, handler: str, size_bytes: int) -> None:
         self._bytes_left -= size_bytes

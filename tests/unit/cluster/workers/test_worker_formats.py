@@ -162,6 +162,7 @@ FROM_WORKER = [
     ),
     p.Leaving(),
     p.Goodbye(status=STATUS),
+    p.Received(total_bytes=1),
 ]
 TO_WORKER = [
     p.NeedManifest(),
@@ -178,6 +179,8 @@ TO_WORKER = [
     p.AskRunning(number=1, count=2),
     p.AskUse(number=1, handlers=["send"]),
     p.AskPlace(number=1, key=2, handler="send", kind="bulk"),
+    p.Move(api="node:1"),
+    p.Received(total_bytes=1),
 ]
 HANDLERS = [
     Handler(name="pay", guarantee=Guarantee.AT_MOST_ONCE, retry=None, limits=[Limit("bank", concurrency=2)]),
