@@ -17,14 +17,14 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from typing import Any, TypeVar
 
 from quorate.backoff import Backoff
 from quorate.cluster.client.call_parts import indexes_that_fit, key_parts
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc import wire
-from quorate.cluster.rpc.key_runs import encode_runs
+from quorate.cluster.rpc.key_runs import decode_runs, encode_runs
 from quorate.cluster.rpc.liveness import CALL_PATIENCE_S
 from quorate.cluster.values.errors import (
     Exhausted,
@@ -50,6 +50,8 @@ WAIT_SLICE_S = 5.0  # the longest that one Wait call blocks, as in the server
 BUSY_PAUSE_S = 0.2  # pause after a node had too many waiting calls to block
 # Submits wait while keys are being reserved, so the block size grows until one block lasts this long.
 BLOCK_SHOULD_LAST_S = 1.0
+SINGLE_TASKS_MAX = 16  # for a submit of at most so many tasks, the node may choose keys that are not consecutive
+SINGLE_BLOCK_MAX = 4096
 STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE = Backoff(0.05, 1.0)
 RESULT_PAUSE_S = 0.05  # a node learns that a task has finished before it has read the result from Kafka
@@ -317,13 +319,29 @@ class Conversation:
             try:
                 drawn.append(self._keys.popleft())  # atomic, so that threads never share a key
             except IndexError:
-                wanted = min(max(count - len(drawn), self._next_block_size()), wire.KEYS_MAX)
-                response = yield from self.call("Reserve", pb.ReserveRequest(count=wanted), deadline)
-                new_keys = range(response.first, response.first + response.count)
+                new_keys = yield from self._reserve(count - len(drawn), count <= SINGLE_TASKS_MAX, deadline)
                 missing = count - len(drawn)
                 drawn += new_keys[:missing]
                 self._keys.extend(new_keys[missing:])
         return drawn
+
+    def _reserve(self, least: int, is_for_single_tasks: bool, deadline: float) -> Steps[Sequence[int]]:
+        """Return a new block of keys. A client's first request may make it move to another node."""
+        addresses = len(self.addresses) if self._reserved_at is None and not self.failures else 0
+        count = min(max(least, self._next_block_size()), wire.KEYS_MAX)
+        request = pb.ReserveRequest(count=count)
+        if is_for_single_tasks and count <= SINGLE_BLOCK_MAX:
+            request.is_for_single_tasks, request.addresses = True, addresses
+        response = yield from self.call("Reserve", request, deadline)
+        if response.addresses_to_skip:
+            for _ in range(response.addresses_to_skip % len(self.addresses)):
+                self.leave(self._current)
+            response = yield from self.call(
+                "Reserve", pb.ReserveRequest(count=count, is_for_single_tasks=True), deadline
+            )
+        if response.runs:
+            return list(chain.from_iterable(decode_runs(response.runs)))
+        return range(response.first, response.first + response.count)
 
     def _next_block_size(self) -> int:
         """Return the size of the next key block, which doubles if the previous block lasted less than a second."""

@@ -25,6 +25,7 @@ from quorate.cluster.node.parts.parts import Parts
 from quorate.cluster.node.recovery.founding import voters_to_join
 from quorate.cluster.node.recovery.markers import RemoteLeaseMarker, why_outdated
 from quorate.cluster.node.recovery.rollback import outdated_ledger
+from quorate.cluster.node.submitting.local_keys import LocalKeys
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable, Unrecorded
 from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics, owner_topic
@@ -145,6 +146,11 @@ class Node(NodeApi):
     def broadcasts(self) -> BroadcastRelay:
         """The part that serves broadcasts. For internal use."""
         return self._local.broadcasts
+
+    @property
+    def local_keys(self) -> LocalKeys:
+        """The part that issues keys for single submits. For internal use."""
+        return self._components.local_keys
 
     def _service_for(self, access: Access) -> Any:
         from quorate.cluster.node.workers.worker_service import wrong_token

@@ -4,7 +4,7 @@
 that raised `Unavailable` may still have taken effect, so a submit must be repeated with the same keys. With a
 `Fallback`, a call fails early if its node is silent (`liveness.py`).
 
-Submits use the node's *submit port* when possible, a cheaper TCP protocol for the same messages (`submit_links.py`).
+Submits and waits use the node's *submit port* when possible, a cheaper protocol for their messages (`submit_links.py`).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from quorate.cluster.rpc.caller_errors import TimedOut, error_of, may_be_tls_fai
 from quorate.cluster.rpc.connections import PROBE, Connections, tls_problem
 from quorate.cluster.rpc.liveness import LONG_REQUEST_S, Liveness
 from quorate.cluster.rpc.probe_threads import start_probe_thread
-from quorate.cluster.rpc.submit_links import AsyncSubmitLinks, SubmitLinks
+from quorate.cluster.rpc.submit_links import METHODS, AsyncSubmitLinks, SubmitLinks
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.node_probes import Fallback
 
@@ -51,14 +51,14 @@ class Channels:
         self._lock = threading.Lock()  # guards `_liveness`
 
     def call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None = None) -> Any:
-        """Call the RPC `method` on the node at `address`. A submit tries the submit port first."""
+        """Call the RPC `method` on the node at `address`. A submit or a wait tries the submit port first."""
         deadline = time.monotonic() + timeout_s
         if fallback is not None:
             self._await_answer(address, fallback, deadline)
         try:
-            if method != "Submit":
+            if method not in METHODS:
                 return self._call(address, method, request, _left_s(deadline), fallback)
-            answer = self._submits.submit(address, request, _left_s(deadline))
+            answer = self._submits.call(address, request, _left_s(deadline))
             if answer is None:
                 answer = self._call(address, method, request, _left_s(deadline), fallback)
                 self._submits.learn(address, answer)  # a gRPC response advertises the submit port
@@ -181,9 +181,9 @@ class _LoopChannels:
         if fallback is not None:
             await self._await_answer(address, fallback, deadline)
         try:
-            if method != "Submit":
+            if method not in METHODS:
                 return await self._call(address, method, request, _left_s(deadline), fallback)
-            answer = await self._submits.submit(address, request, _left_s(deadline))
+            answer = await self._submits.call(address, request, _left_s(deadline))
             if answer is None:
                 answer = await self._call(address, method, request, _left_s(deadline), fallback)
                 self._submits.learn(address, answer)

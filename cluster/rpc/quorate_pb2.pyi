@@ -103,26 +103,36 @@ class SubmitResponse(_message.Message):
     def __init__(self, tasks: _Optional[_Iterable[_Union[Submitted, _Mapping]]] = ..., submit_port: _Optional[_Union[SubmitPort, _Mapping]] = ...) -> None: ...
 
 class SubmitPort(_message.Message):
-    __slots__ = ("port", "proof")
+    __slots__ = ("port", "proof", "serves_waits")
     PORT_FIELD_NUMBER: _ClassVar[int]
     PROOF_FIELD_NUMBER: _ClassVar[int]
+    SERVES_WAITS_FIELD_NUMBER: _ClassVar[int]
     port: int
     proof: bytes
-    def __init__(self, port: _Optional[int] = ..., proof: _Optional[bytes] = ...) -> None: ...
+    serves_waits: bool
+    def __init__(self, port: _Optional[int] = ..., proof: _Optional[bytes] = ..., serves_waits: _Optional[bool] = ...) -> None: ...
 
 class ReserveRequest(_message.Message):
-    __slots__ = ("count",)
+    __slots__ = ("count", "is_for_single_tasks", "addresses")
     COUNT_FIELD_NUMBER: _ClassVar[int]
+    IS_FOR_SINGLE_TASKS_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_FIELD_NUMBER: _ClassVar[int]
     count: int
-    def __init__(self, count: _Optional[int] = ...) -> None: ...
+    is_for_single_tasks: bool
+    addresses: int
+    def __init__(self, count: _Optional[int] = ..., is_for_single_tasks: _Optional[bool] = ..., addresses: _Optional[int] = ...) -> None: ...
 
 class ReserveResponse(_message.Message):
-    __slots__ = ("first", "count")
+    __slots__ = ("first", "count", "runs", "addresses_to_skip")
     FIRST_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
+    RUNS_FIELD_NUMBER: _ClassVar[int]
+    ADDRESSES_TO_SKIP_FIELD_NUMBER: _ClassVar[int]
     first: int
     count: int
-    def __init__(self, first: _Optional[int] = ..., count: _Optional[int] = ...) -> None: ...
+    runs: _containers.RepeatedScalarFieldContainer[int]
+    addresses_to_skip: int
+    def __init__(self, first: _Optional[int] = ..., count: _Optional[int] = ..., runs: _Optional[_Iterable[int]] = ..., addresses_to_skip: _Optional[int] = ...) -> None: ...
 
 class TaskDescription(_message.Message):
     __slots__ = ("handler", "tenant", "kind", "priority", "guarantee", "cost", "submitted_ms", "expires_ms", "failed_attempts", "error", "alias")

@@ -2,8 +2,8 @@
 
 A node advertises the port and a random *proof* in its responses to gRPC submits. It greets each new connection with
 that proof, so that a client never sends its API token to another program on the port. The client then sends its token.
-After that, requests and responses alternate. They are the messages of gRPC's Submit, with the status code and the
-timeout in the frame header.
+After that, requests and responses alternate. They are the messages of gRPC's Submit or Wait, with the method, the status
+code and the timeout in the frame header.
 """
 
 from __future__ import annotations
@@ -16,15 +16,16 @@ from quorate.executor.internal_api import MESSAGE_BYTES_MAX
 PROOF_BYTES = 16
 TOKEN_BYTES_MAX = 4096
 IDLE_S = 30.0  # clients do not reuse a connection after this idle time, as firewalls may have dropped it
-OK = 0  # frames use gRPC's status codes
+OK = 0  # responses use gRPC's status codes
+SUBMIT, WAIT = 0, 1  # the codes of requests
 _HEAD = struct.Struct(">IBI")  # the length of the message, `code` and `after_ms`
 
 
 class Frame(NamedTuple):
     """A request or a response.
 
-    `code` is a response's gRPC status code; unless it is `OK`, `message` is the error text. `after_ms` is the timeout
-    in a request, and the time to wait before a retry in a response.
+    `code` is a request's method, or a response's gRPC status code; unless that is `OK`, `message` is the error text.
+    `after_ms` is the timeout in a request, and the time to wait before a retry in a response.
     """
 
     code: int

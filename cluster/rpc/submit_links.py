@@ -1,9 +1,10 @@
-"""The client side of the submit port: one connection to each node that receives frequent submits.
+"""The client side of the submit port: a connection to each node for frequent submits, and another for waits.
 
-The *submit port* is a TCP port that takes the messages of gRPC's Submit at a lower cost (`submit_frames.py`). A node
-advertises it in its gRPC responses, with a random *proof* that it repeats as the greeting on each connection.
+The *submit port* is a TCP port that takes the messages of gRPC's Submit and Wait at a lower cost (`submit_frames.py`).
+A node advertises it in its responses to submits, with a random *proof* that it repeats as the greeting on each
+connection.
 
-A submit falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its
+A request falls back to gRPC if the connection is missing, is busy or breaks. That is safe because the task keeps its
 key, so a repeated submit is the same task. Connections are opened in the background, so that an unreachable port delays
 no submit.
 """
@@ -27,7 +28,7 @@ from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.caller_errors import error_of_code, timed_out
-from quorate.cluster.rpc.submit_frames import IDLE_S, OK, Frame, FrameReader
+from quorate.cluster.rpc.submit_frames import IDLE_S, OK, SUBMIT, WAIT, Frame, FrameReader
 from quorate.cluster.values.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -38,41 +39,44 @@ TASKS_MAX = 100  # per call; larger calls gain little, and gRPC does part of its
 CONNECT_EVERY_S = 30.0  # retry interval for an unreachable port
 RECEIVE_BYTES = 65_536
 CODES = {code.value[0]: code for code in grpc.StatusCode}
+METHODS = ("Submit", "Wait")
+
+Request = pb.SubmitRequest | pb.WaitRequest
+Response = pb.SubmitResponse | pb.WaitResponse
 
 
 @dataclass(slots=True)
 class _NodeLink:
-    """The state of the connection to one node.
+    """The state of the connection to one node for one method.
 
-    `submitted_s` and `connect_attempt_s` are the monotonic times of the last submit and the last attempt to connect.
+    `used_s` and `connect_attempt_s` are the monotonic times of the last request and the last attempt to connect.
     `link` is the `_Link` or `_AsyncLink`, or None. `busy` is held during a request, and `is_closed` means that the
     client has been closed.
     """
 
-    submitted_s: float = field(default_factory=time.monotonic)
+    used_s: float = field(default_factory=time.monotonic)
     connect_attempt_s: float = 0.0
     link: Any = None
     is_closed: bool = False
     busy: threading.Lock = field(default_factory=threading.Lock)
 
-    def wants_link(self, answer: pb.SubmitResponse) -> bool:
-        """Record a submit over gRPC, and return whether to connect now.
+    def wants_link(self) -> bool:
+        """Record a call over gRPC, and return whether to connect now.
 
-        The first submit never connects, because many programs exit after it.
+        The first call never connects, because many programs exit after it.
         """
         now = time.monotonic()
-        before, self.submitted_s = self.submitted_s, now
+        before, self.used_s = self.used_s, now
         is_frequent = now - before < IDLE_S
         if self.link is not None or not is_frequent or now - self.connect_attempt_s < CONNECT_EVERY_S:
-            return False
-        if not answer.HasField("submit_port"):
             return False
         self.connect_attempt_s = now
         return True
 
-    def try_acquire(self, request: pb.SubmitRequest) -> bool:
+    def try_acquire(self, request: Request) -> bool:
         """Return whether the connection can take this request. If so, `busy` has been acquired."""
-        return self.link is not None and len(request.tasks) <= TASKS_MAX and self.busy.acquire(blocking=False)
+        count = len(request.keys if isinstance(request, pb.WaitRequest) else request.tasks)
+        return self.link is not None and count <= TASKS_MAX and self.busy.acquire(blocking=False)
 
     @contextlib.contextmanager
     def in_use(self, address: str) -> Iterator[Any]:
@@ -83,7 +87,7 @@ class _NodeLink:
         caller falls back to gRPC.
         """
         now = time.monotonic()
-        before, self.submitted_s = self.submitted_s, now
+        before, self.used_s = self.used_s, now
         try:
             if now - before > IDLE_S:
                 self.drop()
@@ -107,31 +111,48 @@ class _NodeLink:
             link.close()
 
 
-class SubmitLinks:
-    """The submit port connections of a blocking client. They use the same credentials as gRPC."""
+class _Links:
+    """A client's connections, by address and by whether they are for waits."""
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
-        self._nodes: dict[str, _NodeLink] = {}
+        self._nodes: dict[tuple[str, bool], _NodeLink] = {}
+        self._ports: dict[str, pb.SubmitPort] = {}
 
-    def submit(self, address: str, request: pb.SubmitRequest, timeout_s: float) -> pb.SubmitResponse | None:
+    def _acquire(self, address: str, request: Request) -> _NodeLink | None:
+        node = self._nodes.get((address, isinstance(request, pb.WaitRequest)))
+        return node if node is not None and node.try_acquire(request) else None
+
+    def _to_connect(self, address: str, answer: Response) -> tuple[_NodeLink, pb.SubmitPort] | None:
+        """Note a gRPC response, and return the connection to open now, if any."""
+        if isinstance(answer, pb.SubmitResponse):
+            self._ports[address] = answer.submit_port
+        is_wait, port = isinstance(answer, pb.WaitResponse), self._ports.get(address)
+        if port is None or not port.port or (is_wait and not port.serves_waits):
+            return None
+        if (node := self._nodes.get((address, is_wait))) is None:
+            self._nodes[address, is_wait] = _NodeLink()
+            return None
+        return (node, port) if node.wants_link() else None
+
+
+class SubmitLinks(_Links):
+    """The submit port connections of a blocking client. They use the same credentials as gRPC."""
+
+    def call(self, address: str, request: Request, timeout_s: float) -> Response | None:
         """Return the response, or None if the caller must use gRPC. Raises the same errors as a gRPC call."""
-        node, frame = self._nodes.get(address), None
-        if node is not None and node.try_acquire(request):
+        frame = None
+        if (node := self._acquire(address, request)) is not None:
             with node.in_use(address) as link:
                 frame = link and link.exchange(_request_frame(request, timeout_s), timeout_s)
-        return None if frame is None else _parse_response(address, frame)
+        return None if frame is None else _parse_response(address, request, frame)
 
-    def learn(self, address: str, answer: pb.SubmitResponse) -> None:
-        """Note a gRPC response, and connect to the submit port that it advertises if submits are frequent."""
-        node = self._nodes.get(address)
-        if node is None:
-            self._nodes[address] = _NodeLink()
-        elif node.wants_link(answer):
-            attempt = threading.Thread(
-                target=self._connect, args=(address, node, answer.submit_port), name="quorate-submit-port", daemon=True
-            )
-            attempt.start()
+    def learn(self, address: str, answer: Response) -> None:
+        """Note a gRPC response, and connect to the node's submit port if such calls are frequent."""
+        if wanted := self._to_connect(address, answer):
+            threading.Thread(
+                target=self._connect, args=(address, *wanted), name="quorate-submit-port", daemon=True
+            ).start()
 
     def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
@@ -184,28 +205,24 @@ class _Link:
             self._socket.settimeout(max(0.001, deadline - time.monotonic()))
 
 
-class AsyncSubmitLinks:
+class AsyncSubmitLinks(_Links):
     """The asyncio version of `SubmitLinks`, for one event loop."""
 
     def __init__(self, access: Access | None) -> None:
-        self._access = access
-        self._nodes: dict[str, _NodeLink] = {}
+        super().__init__(access)
         self._lifetime: AsyncGenerator[None, None] | None = None
         self._connecting: set[asyncio.Task[None]] = set()
 
-    async def submit(self, address: str, request: pb.SubmitRequest, timeout_s: float) -> pb.SubmitResponse | None:
-        node, frame = self._nodes.get(address), None
-        if node is not None and node.try_acquire(request):
+    async def call(self, address: str, request: Request, timeout_s: float) -> Response | None:
+        frame = None
+        if (node := self._acquire(address, request)) is not None:
             with node.in_use(address) as link:
                 frame = link and await link.exchange(_request_frame(request, timeout_s), timeout_s)
-        return None if frame is None else _parse_response(address, frame)
+        return None if frame is None else _parse_response(address, request, frame)
 
-    def learn(self, address: str, answer: pb.SubmitResponse) -> None:
-        node = self._nodes.get(address)
-        if node is None:
-            self._nodes[address] = _NodeLink()
-        elif node.wants_link(answer):
-            attempt = asyncio.create_task(self._connect(address, node, answer.submit_port), name="quorate-submit-port")
+    def learn(self, address: str, answer: Response) -> None:
+        if wanted := self._to_connect(address, answer):
+            attempt = asyncio.create_task(self._connect(address, *wanted), name="quorate-submit-port")
             self._connecting.add(attempt)
             attempt.add_done_callback(self._connecting.discard)
 
@@ -235,7 +252,7 @@ class AsyncSubmitLinks:
             await lifetime.aclose()
 
 
-async def _drop_at_end(nodes: dict[str, _NodeLink]) -> AsyncGenerator[None, None]:
+async def _drop_at_end(nodes: dict[tuple[str, bool], _NodeLink]) -> AsyncGenerator[None, None]:
     """Close the connections when this generator is closed.
 
     A transport can be closed only while its loop runs. asyncio has no shutdown callback, but `asyncio.run` closes all
@@ -293,14 +310,17 @@ class _AsyncLink(asyncio.Protocol):
             self._transport.abort()
 
 
-def _request_frame(request: pb.SubmitRequest, timeout_s: float) -> Frame:
-    return Frame(OK, max(1, int(timeout_s * 1000)), request.SerializeToString())
+def _request_frame(request: Request, timeout_s: float) -> Frame:
+    code = WAIT if isinstance(request, pb.WaitRequest) else SUBMIT
+    return Frame(code, max(1, int(timeout_s * 1000)), request.SerializeToString())
 
 
-def _parse_response(address: str, frame: Frame) -> pb.SubmitResponse:
+def _parse_response(address: str, request: Request, frame: Frame) -> Response:
     if frame.code == OK:
         try:
-            return pb.SubmitResponse.FromString(frame.message)
+            return (pb.WaitResponse if isinstance(request, pb.WaitRequest) else pb.SubmitResponse).FromString(
+                frame.message
+            )
         except DecodeError as error:
             raise Unavailable(f"{address} sent a response that cannot be decoded") from error
     retry_after_s = frame.after_ms / 1000 if frame.after_ms else None

@@ -10,6 +10,7 @@ import grpc
 
 from quorate.cluster.node.api.node_api import NodeApi
 from quorate.cluster.node.broadcasts.relay import BroadcastRelay
+from quorate.cluster.node.submitting.local_keys import LocalKeys
 from quorate.cluster.rpc import quorate_pb2_grpc
 from quorate.cluster.server.broadcast_service import broadcast_service
 from quorate.cluster.server.call_threads import CallThreads
@@ -30,6 +31,9 @@ class RunningNode(Protocol):
 
     @property
     def broadcasts(self) -> BroadcastRelay: ...
+
+    @property
+    def local_keys(self) -> LocalKeys: ...
 
     def await_majority(self, timeout_s: float) -> None: ...
 
@@ -68,6 +72,7 @@ class ApiServer:
         self._servicer = Servicer(api, None if node is None else node.await_majority)
         interceptors = self._guard.interceptors  # the token check comes first
         if node is not None:
+            self._servicer.local_keys = lambda: node.local_keys
             interceptors.append(DeferredWaits(self._servicer, node.when_finished, self._threads))
         # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
         self._server = grpc.server(self._threads, options=SERVER_OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
@@ -76,7 +81,11 @@ class ApiServer:
         if node is not None:
             self._server.add_generic_rpc_handlers((node.worker_service(self._guard.worker_refusal),))
             self._server.add_generic_rpc_handlers((broadcast_service(node.broadcasts, self._guard),))
-        self._submits = None if submits_at is None else SubmitServer(self._servicer.submit, *submits_at, self._guard)
+        self._submits = (
+            None
+            if submits_at is None
+            else SubmitServer(self._servicer.submit, self._servicer.wait, *submits_at, self._guard)
+        )
 
     def start(self) -> None:
         """Start serving. Raises `SettingsError` if an address cannot be bound."""

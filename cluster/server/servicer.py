@@ -26,6 +26,7 @@ from quorate.cluster.values.task import Submitted
 
 if TYPE_CHECKING:  # the in-memory test cluster uses this module without the node's libraries
     from quorate.cluster.node.api.node_api import NodeApi
+    from quorate.cluster.node.submitting.local_keys import LocalKeys
 
 WAIT_SLICE_S = 5.0  # long enough to be cheap, short enough that stopping a node is not held up
 
@@ -38,6 +39,7 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
     """
 
     submit_port: pb.SubmitPort | None = None
+    local_keys: Callable[[], LocalKeys] | None = None  # only on a real node
 
     def __init__(self, api: NodeApi, await_majority: Callable[[float], None] | None = None) -> None:
         self._api = api
@@ -57,9 +59,15 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         return wire.submitted_to_message(results)
 
     def Reserve(self, request: pb.ReserveRequest, context: grpc.ServicerContext) -> pb.ReserveResponse:
-        """Issue a range of unused keys, which the client assigns to its tasks."""
+        """Issue unused keys, which the client assigns to its tasks."""
         if not 1 <= request.count <= wire.KEYS_MAX:
             refuse(context, f"cannot reserve {request.count} keys: request 1 to {wire.KEYS_MAX} per call")
+        if request.is_for_single_tasks and self.local_keys is not None:
+            local = answer(context, self.local_keys)
+            if skipped := local.addresses_to_skip(request.addresses):
+                return pb.ReserveResponse(addresses_to_skip=skipped)
+            if own := answer(context, lambda: local.take(request.count, left_s(context))):
+                return pb.ReserveResponse(runs=encode_ascending(own))
         keys = answer(context, lambda: self._api.reserve(request.count, timeout_s=left_s(context)))
         return pb.ReserveResponse(first=keys.start, count=len(keys))
 
@@ -74,6 +82,9 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         return pb.StatusResponse(tasks=[wire.status_to_message(status) for status in statuses])
 
     def Wait(self, request: pb.WaitRequest, context: grpc.ServicerContext) -> pb.WaitResponse:
+        return self.wait(request, context)
+
+    def wait(self, request: pb.WaitRequest, context: CallContext) -> pb.WaitResponse:
         """Wait briefly for the tasks to finish, and return the keys of those that have not."""
         check_count(request.keys, context)
         keys = list(request.keys)

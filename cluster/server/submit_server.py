@@ -1,6 +1,6 @@
-"""The server side of the submit port, a TCP port that accepts task submits at a lower cost than gRPC.
+"""The server side of the submit port, a TCP port that accepts submits and waits at a lower cost than gRPC.
 
-One thread per connection handles its submits in order. A gRPC call wakes about twenty server threads in turn, and this
+One thread per connection handles its requests in order. A gRPC call wakes about twenty server threads in turn, and this
 wakes one. Validation, certificates, tokens and errors are the same as for gRPC.
 
 The node advertises the port over gRPC together with a random *proof*, and greets each connection with that proof so
@@ -21,13 +21,13 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
-from quorate.cluster.rpc.submit_frames import IDLE_S, OK, PROOF_BYTES, TOKEN_BYTES_MAX, Frame, FrameReader
+from quorate.cluster.rpc.submit_frames import IDLE_S, OK, PROOF_BYTES, TOKEN_BYTES_MAX, WAIT, Frame, FrameReader
 from quorate.cluster.server.call_errors import Aborted, CallContext, DirectCall
 from quorate.cluster.server.guard import Guard
 from quorate.cluster.server.listening import listen
 from quorate.cluster.values.errors import SettingsError
 
-CONNECTIONS_MAX = 256  # further clients submit over gRPC
+CONNECTIONS_MAX = 512  # further clients use gRPC
 TOKEN_CHECK_S = 1.0  # how long a connection can still submit after its token was revoked
 HANDSHAKE_S = 5.0
 IDLE_TIMEOUT_S = 2 * IDLE_S  # longer than the client's, so that the client gives up first
@@ -38,7 +38,7 @@ _log = logging.getLogger(__name__)
 
 
 class SubmitServer:
-    """Accepts submits at `address`, where port 0 means any free port, and passes them to `submit`.
+    """Accepts requests at `address`, where port 0 means any free port, and passes them to `submit` or `wait`.
 
     The node advertises `advertised_port` to clients, or the bound port if that is 0. `guard` has the TLS and token
     settings.
@@ -47,11 +47,13 @@ class SubmitServer:
     def __init__(
         self,
         submit: Callable[[pb.SubmitRequest, CallContext], pb.SubmitResponse],
+        wait: Callable[[pb.WaitRequest, CallContext], pb.WaitResponse],
         address: str,
         advertised_port: int,
         guard: Guard,
     ) -> None:
         self._submit = submit
+        self._wait = wait
         self._address = address
         self._advertised_port = advertised_port
         self._guard = guard
@@ -78,7 +80,9 @@ class SubmitServer:
             ) from None
         self._listener = listener
         threading.Thread(target=self._accept, args=(listener,), name="submit-port", daemon=True).start()
-        return pb.SubmitPort(port=self._advertised_port or listener.getsockname()[1], proof=self._proof)
+        return pb.SubmitPort(
+            port=self._advertised_port or listener.getsockname()[1], proof=self._proof, serves_waits=True
+        )
 
     def stop(self) -> None:
         """Stop accepting submits. Those in progress are still answered. Idempotent."""
@@ -128,7 +132,7 @@ class SubmitServer:
             connection.close()
 
     def _handshake(self, link: socket.socket) -> str | None:
-        """Send the proof, and return the client's token, or None if the client may not submit."""
+        """Send the proof, and return the client's token, or None if the client may not submit, which includes waiting."""
         link.sendall(Frame(OK, 0, self._proof).encode())
         hello = _receive(link, FrameReader(TOKEN_BYTES_MAX))
         if hello is None:
@@ -148,10 +152,15 @@ class SubmitServer:
                 verified_s = time.monotonic()
             call = DirectCall(timeout_s=frame.after_ms / 1000)  # in a request, this field is the timeout
             try:
-                request = pb.SubmitRequest.FromString(frame.message)
-                answer = Frame(OK, 0, self._submit(request, call).SerializeToString())
+                if frame.code == WAIT:
+                    answer = Frame(
+                        OK, 0, self._wait(pb.WaitRequest.FromString(frame.message), call).SerializeToString()
+                    )
+                else:
+                    request = pb.SubmitRequest.FromString(frame.message)
+                    answer = Frame(OK, 0, self._submit(request, call).SerializeToString())
             except DecodeError as error:
-                answer = _refused(grpc.StatusCode.INVALID_ARGUMENT, f"malformed submit request: {error}")
+                answer = _refused(grpc.StatusCode.INVALID_ARGUMENT, f"malformed request: {error}")
             except Aborted:
                 answer = _refused(call.code, call.details, call.retry_after_s or 0.0)
             link.sendall(answer.encode())

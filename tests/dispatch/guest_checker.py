@@ -22,7 +22,7 @@ class GuestChecker:
 
     def __init__(self, world: World, violation: type[Exception]) -> None:
         self._world, self._violation = world, violation
-        self._are_healthy = world.scenario.nodes > 1 and not world.scenario.loss
+        self._are_healthy = world.scenario.nodes > 1 and not (world.scenario.loss or world.scenario.lost_writes)
         self._lost_s = -APART_S
         self._has_lost_host = False
         self._succeeded: set[int] = set()

@@ -85,7 +85,7 @@ class Invariants:
         self.limits = LimitChecker(world)
         self.successes, self.dependencies = SuccessChecker(world), DependencyChecker(world)
         self.guests, self.acknowledgments = GuestChecker(world, Violation), Acknowledgments(world)
-        self.has_faults = not world.scenario.is_connected
+        self.has_faults = not world.scenario.is_connected or bool(world.scenario.lost_writes)
 
     def must_fail(self, key: int) -> bool:
         return self.own_failures[key] < self._world.submits[key].failures

@@ -37,6 +37,7 @@ from quorate.cluster.values.log.log_events import (
     Progress,
     Reread,
     Scanned,
+    Written,
 )
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
@@ -51,10 +52,11 @@ if TYPE_CHECKING:
 PREFIX = "sim"
 TOPIC = tasks_topic(PREFIX)
 DEAD_PARTITIONS = 3
+LOST_RECORD = b"", next(iter(encode_checkpoint(Checkpoint(1, 0, []), 1)))
 Record = tuple[bytes, bytes]
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Partition:
     """`first` is the first retained offset. `unfinished` and `last_offset` identify a record by its key and `after`."""
 
@@ -157,7 +159,7 @@ class Kafka:
     def append(self, partition: Partition, key: bytes, value: bytes) -> None:
         partition.records.append((key, value))
         for node in self._world.living():
-            node.scanner.poll_soon()
+            node.scanner.appended(self.partitions.index(partition))
 
     def offer_later(self, offset: int) -> None:
         self._world.after(self._world.jitter(self._world.chance.choice((0.01, 0.8))), partial(self._offer, offset))
@@ -239,12 +241,16 @@ class _Assignment:
 
 
 class Scanner:
-    """Follows the contract of `log_events.py`."""
+    """Follows the contract of `log_events.py`.
+
+    In a scenario with `own_writes`, the owner has written that share of the records, and its scan pauses after them.
+    """
 
     def __init__(self, world: World, node: Node) -> None:
         self._world, self._node, self._partitions = world, node, world.kafka.partitions
         self._owned: dict[int, _Assignment] = {}
         self._is_polling = False
+        self._grants: Mapping[int, Grant] = {}
 
     def is_handing_over(self) -> bool:
         return any(each.is_leaving and not each.is_released for each in self._owned.values())
@@ -253,6 +259,7 @@ class Scanner:
         return [number for number, each in self._owned.items() if each.is_released]
 
     def assign(self, grants: Mapping[int, Grant]) -> None:
+        self._grants = grants
         for number, each in list(self._owned.items()):
             if number not in grants or grants[number].epoch != each.epoch:
                 del self._owned[number]
@@ -263,6 +270,34 @@ class Scanner:
             if grant.is_leaving and not each.is_leaving:
                 each.is_leaving = True
                 self._node.inbox.put(Leaving(each.id))
+
+    def appended(self, number: int) -> None:
+        world, records = self._world, self._partitions[number].records
+        if not (
+            world.scenario.own_writes and number in self._owned and world.chance.random() < world.scenario.own_writes
+        ):
+            return self.poll_soon()
+        record = records[-1]
+        if world.chance.random() < world.scenario.lost_writes:
+            world.invariants.checks["acknowledged record lost"] += 1
+            record = LOST_RECORD
+        report = partial(self._node.inbox.put, Written([(number, len(records) - 1, *record)]))
+        world.after(world.jitter(0.002), report, self._node)
+        world.after(world.jitter(0.4), self.poll_soon, self._node)
+
+    def scan_now(self) -> None:
+        self.poll_soon()
+
+    def reopen(self, partition: LogPartition) -> None:
+        def replace() -> None:
+            if (each := self._owned.get(partition.number)) and each.id == partition and not each.is_released:
+                self._world.invariants.checks["partition reopened"] += 1
+                del self._owned[partition.number]
+                self._node.inbox.put(Closed(partition))
+                self._open(partition.number, self._grants[partition.number]._replace(is_clean=False))
+                self.assign(self._grants)
+
+        self._world.after(0.0, replace, self._node)
 
     def poll_soon(self) -> None:
         if self._owned and not self._is_polling:

@@ -27,6 +27,7 @@ from tests.dispatch import scenario
 from tests.dispatch.clock_steps import CLOCK_MUTANTS
 from tests.dispatch.debouncing_scenarios import DEBOUNCING_MUTANTS
 from tests.dispatch.dependencies import DEPENDENCY_MUTANTS
+from tests.dispatch.early_index import EARLY_MUTANTS
 from tests.dispatch.guest_mutants import GUEST_MUTANTS
 from tests.dispatch.handing_on import HAND_ON_MUTANTS
 from tests.dispatch.kafka import Scanner
@@ -192,4 +193,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
     ),
 }
 MUTANTS |= PROGRESS_MUTANTS | DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS | GATHERING_MUTANTS
-MUTANTS |= DEPENDENCY_MUTANTS | HAND_ON_MUTANTS | KEY_MUTANTS | GUEST_MUTANTS
+MUTANTS |= DEPENDENCY_MUTANTS | HAND_ON_MUTANTS | KEY_MUTANTS | GUEST_MUTANTS | EARLY_MUTANTS

@@ -16,6 +16,7 @@ from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
+from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.values.timings import Timings
 from quorate.consensus import operations
 from quorate.executor import Guarantee, Lane, Task
@@ -112,6 +113,7 @@ class Node(FlowSite):
             "limits": limits,
             "labels": SimpleNamespace(lane_for=lambda handler, kind: Lane.CPU_SHORT, routing=()),
             "others": _Others(world, self, directory),
+            "fresh_results": FreshResults(1.0),
             "result_floor": lambda: RESULT_FLOOR if world.scenario.seed % 5 == 4 else 0,
         }
         clients: Any = self.scanner, Producer(world, self), self.inbox, HistoryBuffer(is_enabled=False)

@@ -127,6 +127,8 @@ class Scenario:
     lag_s: float = 0.01
     loss: float = 0.0
     has_checkpoints: bool = True
+    own_writes: float = 0.0  # the share of the records that the partition's owner has written itself
+    lost_writes: float = 0.0  # the share of those whose offset was first acknowledged for a record that Kafka lost
     fault_step: int = 0
     step_fault: str = "crash"
     traps: Sequence[Trap] = ()
@@ -155,7 +157,7 @@ class Scenario:
     def has_only_poison(self) -> bool:
         """Whether nodes die only of poison tasks, so that no harmless task may be blamed."""
         faults = *FAULTS, *ONE_WAY_CUTS, *CLUSTER_FAULTS, *RECOVERIES, *GUEST_FAULTS, *LINK_FAULTS
-        return not self.fault_step and not self._has(*faults)
+        return not (self.fault_step or self.lost_writes or self._has(*faults))
 
     @property
     def is_connected(self) -> bool:
@@ -201,6 +203,8 @@ def draw(seed: int) -> Scenario:
         lag_s=chance.choice((0.002, 0.02, 0.15)),
         loss=chance.choice((0.0, 0.0, 0.2)) * has_faults,
         has_checkpoints=chance.random() < 0.7,
+        own_writes=chance.choice((0.0, 0.7, 1.0)),
+        lost_writes=chance.choice((0.0, 0.0, 0.03)) * has_faults,
     )
 
 

@@ -21,7 +21,7 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from functools import partial
 
@@ -34,6 +34,7 @@ from quorate.cluster.kafka.access.topic_metadata import topic_metadata
 from quorate.cluster.kafka.consuming.consumers import assigned_consumer, retire
 from quorate.cluster.kafka.consuming.flush_barrier import FlushBarrier
 from quorate.cluster.kafka.consuming.opening import REQUEST_TIMEOUT_S, Opener
+from quorate.cluster.kafka.consuming.own_writes import OwnWrites
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.rereading import RANGE_PROPERTIES, Rereader
@@ -44,7 +45,7 @@ from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.kafka.writing.delivery_reports import Answer
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.log.log_events import LogInbox, Progress, Reread
+from quorate.cluster.values.log.log_events import LogInbox, LogPartition, Progress, Reread
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.log.topics import delay_topic, tasks_topic
@@ -78,8 +79,11 @@ class LogScanner:
         monitor: A consumer that the node keeps open anyway. While the keeper is idle, it closes its own consumer and
             watches the topics with this one. Without a monitor, the keeper's consumer stays open.
         watch: Reports when the task topic is replaced, and receives the problems with Kafka.
+        tell_others: Makes the other nodes call `scan_now`.
+        are_writes_told: Returns whether all other nodes can do that for this one, so that the scan may pause.
 
     Attributes:
+        own_writes: The listener for the node's producers.
         task_partitions: The partition count of the task topic, or 0 while it is unknown.
         partition_count: How many grants the cluster needs, or 0 while unknown. This is the larger partition count of
             the task topic and the topic in which tasks with the shortest delays wait.
@@ -97,6 +101,8 @@ class LogScanner:
         kept_s: float = KEPT_S,
         monitor: SharedConsumer | None = None,
         watch: TopicWatch | None = None,
+        tell_others: Callable[[], None] = lambda: None,
+        are_writes_told: Callable[[], bool] = lambda: False,
     ) -> None:
         self._monitor = monitor
         self._watch = watch or TopicWatch(kafka)
@@ -123,7 +129,8 @@ class LogScanner:
         self._scan_errors = ReaderErrors(self._topic, problems)
         self._keeper_errors = ReaderErrors(self._topic, problems, Action.COMMIT)
         self._owned = OwnedLogs(inbox)
-        self._scan = Scan(self._owned, inbox, self._scan_errors, self._wake.set)
+        self._scan = Scan(self._owned, inbox, self._scan_errors, self._wake.set, are_writes_told)
+        self.own_writes = OwnWrites(self._topic, self._owned, inbox, self._scan.pauses, tell_others)
         self._rereader = Rereader(self._kafka, self._group, inbox, failed, problems)
         self._scanner = WatchedThread("log-scanner", self._run_scanner, failed)
         self._keeper = WatchedThread("log-keeper", self._run_keeper, failed)
@@ -150,6 +157,7 @@ class LogScanner:
             if grants.keys() - self._owned.grants.keys():
                 self._next_probe_at = self._next_list_at = 0.0  # topics or partitions may have been added
             self._owned.assign(grants)
+            self.scan_now()  # a handover waits for the scan to read its checkpoint
             self._wake.set()
 
     def has_released(self, number: int, epoch: int) -> bool:
@@ -162,6 +170,14 @@ class LogScanner:
         if log is not None and log.partition == progress.partition:
             log.saved.add(progress, self._flushes.ticket(), time.monotonic())
             self._wake.set()
+
+    def scan_now(self) -> None:
+        self._scan.pauses.hurry()
+
+    def reopen(self, partition: LogPartition) -> None:
+        if (log := self._owned.logs.get((partition.topic, partition.number))) and log.partition == partition:
+            _log.warning("written_records_differ topic=%s partition=%d: reading the partition again", *log.id)
+            self._scan.reopen(log)
 
     def reread(self, request: Reread) -> None:
         """Read records of any partition again. The inbox gets exactly one `Fetched` event within a few seconds."""

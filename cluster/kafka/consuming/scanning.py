@@ -25,6 +25,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Topic
 
 from quorate.backoff import Backoff
 from quorate.cluster.kafka.access.clients import next_messages
+from quorate.cluster.kafka.consuming.fetch_pauses import FetchPauses
 from quorate.cluster.kafka.consuming.leader_epochs import UNKNOWN
 from quorate.cluster.kafka.consuming.opening import epoch_of
 from quorate.cluster.kafka.consuming.owned_logs import OwnedLog, OwnedLogs
@@ -51,11 +52,19 @@ class Scan:
 
     Attributes:
         wake: Set this when a partition has been opened.
+        pauses: Lets the scan fall behind the records that the index already has; see `own_writes.py`.
         missing: Set when Kafka reports that a topic does not exist.
         records: The number of records scanned so far.
     """
 
-    def __init__(self, owned: OwnedLogs, inbox: LogInbox, errors: ReaderErrors, changed: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        owned: OwnedLogs,
+        inbox: LogInbox,
+        errors: ReaderErrors,
+        changed: Callable[[], None],
+        may_pause: Callable[[], bool],
+    ) -> None:
         """`changed()` wakes the keeper. It is called when there may be a partition to open or an offset to commit."""
         self._owned = owned
         self._inbox = inbox
@@ -64,6 +73,7 @@ class Scan:
         self._assigned: Mapping[PartitionId, OwnedLog] = {}
         self._full_inbox_waits = 0
         self.wake = threading.Event()
+        self.pauses = FetchPauses(self.wake, may_pause)
         self.missing = threading.Event()
         self.records = 0
 
@@ -76,8 +86,10 @@ class Scan:
             self.wake.wait(IDLE_S)
         elif self._inbox.has_room():
             self._full_inbox_waits = 0
-            self._handle(next_messages(consumer, POLL_S))
+            self._handle(messages := next_messages(consumer, POLL_S))
+            self.pauses.wait(consumer, messages)
         else:
+            self.pauses.hurry()
             self.wake.wait(FULL_INBOX_WAIT.after(self._full_inbox_waits))
             self._full_inbox_waits += 1
 
@@ -101,6 +113,7 @@ class Scan:
             if added := [log for key, log in new.items() if old.get(key) is not log]:
                 consumer.incremental_assign([TopicPartition(*log.id, log.unverified_offset or 0) for log in added])
             self._assigned = new
+            self.pauses.hurry()
 
     def _handle(self, messages: Sequence[Message]) -> None:
         """Deliver the records among `messages`, one batch per partition, and then handle the errors among them."""
@@ -133,7 +146,7 @@ class Scan:
         if (first.offset() or 0) < log.position:
             is_replaced = saved.leader_epoch != UNKNOWN and epoch_of(first) > saved.leader_epoch
             if first.offset() != log.unverified_offset or is_replaced:
-                return self._reopen(log)
+                return self.reopen(log)
             del records[0]  # the overlap, which was already read
         log.unverified_offset = None
         saved.leader_epoch = max(saved.leader_epoch, last_epoch)
@@ -156,14 +169,14 @@ class Scan:
         if error.code() in (KafkaError._AUTO_OFFSET_RESET, KafkaError._LOG_TRUNCATION):
             for (topic, number), log in self._assigned.items():
                 if number == message.partition() and message.topic() in (topic, None):
-                    self._reopen(log)
+                    self.reopen(log)
         elif error.code() in MISSING:
             self.missing.set()
             self._changed()
         else:
             self._errors.add(error)
 
-    def _reopen(self, log: OwnedLog) -> None:
+    def reopen(self, log: OwnedLog) -> None:
         """Close a partition that may have been truncated, and wake the keeper to open it again."""
         self._owned.close(log, is_truncated=True)
         self._changed()

@@ -15,6 +15,7 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, TopicPar
 
 from quorate.cluster.kafka.access.clients import QUIET, new_consumer, next_messages
 from quorate.cluster.kafka.access.topic_metadata import topic_metadata
+from quorate.cluster.kafka.consuming.fetch_pauses import FetchPauses
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.queries.lag import partitions_in
 from quorate.cluster.kafka.queries.search import (
@@ -70,14 +71,16 @@ class WholeTopics:
             self._backlog = consumer, Cursor(backlog)
             assign_step(*self._backlog)
 
-    def poll(self) -> Iterator[Rows]:
+    def poll(self, pauses: FetchPauses) -> Iterator[Rows]:
         """Yield the new records, and then a part of the backlog."""
         if arrived := next_messages(self._consumer, 0 if self._backlog else POLL_S):
             records = self._errors.records(arrived)
             for partition, batch in groupby(records, partition_of_message):
                 rows = list(map(row_of, batch))
                 yield Rows(partition, rows, rows[-1][0] + 1, is_backlog=False)
-        if self._backlog is not None:
+        if self._backlog is None:
+            pauses.wait(self._consumer, arrived)
+        else:
             consumer, cursor = self._backlog
             for partition, messages, span in poll_step(consumer, cursor, BACKLOG_POLL_S):
                 cursor.advance(partition, span.stop)

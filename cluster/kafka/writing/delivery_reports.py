@@ -2,13 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple, Protocol
 
 from confluent_kafka import KafkaError, Message
 
 Record = tuple[bytes, bytes]  # key, value
 Answer = tuple[int, str | None]  # a record's index in the batch, and None or the reason why it was not stored
+StoredRow = tuple[int, int, bytes, bytes]  # partition, offset, key, value
+
+
+class WriteListener(Protocol):
+    """Follows a producer's writes to one topic. Its methods must not block."""
+
+    @property
+    def topic(self) -> str: ...
+
+    def wants_offsets(self, partitions: Collection[int], records: Sequence[Record]) -> bool:
+        """Return whether to pass these records to `stored`. This is asked only with `acks=all`."""
+
+    def stored(self, rows: list[StoredRow]) -> None: ...
+
+    def writing(self) -> None:
+        """Called when any other records are sent, and again when they are answered."""
 
 
 class Send(NamedTuple):
@@ -29,21 +45,28 @@ class Send(NamedTuple):
 
 
 class DeliveryReports:
-    """The reports for one send. It adds itself to `with_reports` when a report arrives. For the polling thread."""
+    """The reports for one send. It adds itself to `with_reports` when a report arrives. For the polling thread.
 
-    __slots__ = ("_failures", "_stored", "_with_reports", "send")
+    Attributes:
+        rows: If this is set to a list, the stored records are appended to it.
+    """
+
+    __slots__ = ("_failures", "_stored", "_with_reports", "rows", "send")
 
     def __init__(self, send: Send, with_reports: set[DeliveryReports]) -> None:
         self.send = send
+        self.rows: list[StoredRow] | None = None
         self._with_reports = with_reports
         self._stored: list[Answer] = []
         self._failures: dict[int, tuple[KafkaError, list[int]]] = {}  # by error code
 
-    def report(self, index: int, error: KafkaError | None, _message: Message) -> None:
+    def report(self, index: int, error: KafkaError | None, message: Message) -> None:
         if not self._stored:
             self._with_reports.add(self)
         if error is None:
             self._stored.append((index, None))
+            if self.rows is not None:
+                self.rows.append((message.partition() or 0, message.offset() or 0, *self.send.records[index]))
         else:
             self._failures.setdefault(error.code(), (error, []))[1].append(index)
 

@@ -21,7 +21,7 @@ from quorate.cluster.kafka.access.access_check import Refusals, log_refusal
 from quorate.cluster.kafka.access.clients import QUIET, new_producer
 from quorate.cluster.kafka.access.kafka_retry import STALE_METADATA
 from quorate.cluster.kafka.access.problems import FORGOTTEN_S, SLOW_FORGOTTEN_S, Action, KafkaProblems
-from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send
+from quorate.cluster.kafka.writing.delivery_reports import Answer, DeliveryReports, Record, Send, WriteListener
 from quorate.cluster.kafka.writing.partition_counts import (
     METADATA_TIMEOUT,
     DeferredSend,
@@ -29,6 +29,7 @@ from quorate.cluster.kafka.writing.partition_counts import (
     PartitionCounts,
 )
 from quorate.cluster.kafka.writing.partitioner import KEY_BYTES, key_group_size, partition_of
+from quorate.cluster.kafka.writing.shared_writes import SharedWrites
 from quorate.cluster.kafka.writing.writes_in_flight import UNANSWERED, Delivery, WritesInFlight, await_reasons
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.refusals import STILL_WRITING
@@ -66,6 +67,9 @@ class TaskProducer:
     use, and shares the partition counts and the writes in flight of that other producer. Failed writes are reported to
     `problems`. The partition counts of `topics` are requested in advance, and those of other topics at their first use.
     `batch_bytes` replaces the library's batch size.
+
+    Attributes:
+        listener: Set this to follow the writes to a topic.
     """
 
     def __init__(
@@ -81,6 +85,9 @@ class TaskProducer:
         topics: Sequence[str] = (),
         batch_bytes: int | None = None,
     ) -> None:
+        self.listener: WriteListener | None = None
+        self._is_replicated = acks == "all"
+        self._is_prompt, self._shared = not linger_ms, SharedWrites(self.send)
         self._topics = topics
         self._problems = problems = problems or KafkaProblems(kafka)
         properties = QUIET | {
@@ -186,6 +193,11 @@ class TaskProducer:
             indexes, messages = batches.setdefault(partition, ([], []))
             indexes.append(index)
             messages.append({"key": key, "value": value, "callback": partial(reports.report, index)})
+        if (listener := self.listener) is not None and topic == listener.topic:
+            if self._is_replicated and listener.wants_offsets(batches.keys(), records):
+                reports.rows = []
+            else:
+                listener.writing()
         refused: list[tuple[int, object]] = []
         for partition, (indexes, messages) in batches.items():
             try:
@@ -222,9 +234,15 @@ class TaskProducer:
         indexes_by_topic: dict[str, list[int]] = {}
         for index, (topic, _, _) in enumerate(new):
             indexes_by_topic.setdefault(topic, []).append(index)
-        for topic, indexes in indexes_by_topic.items():
-            self.send(topic, [new[index][1:] for index in indexes], partial(own.answer, indexes), partition)
-        reasons = await_reasons(own, joined, time.monotonic() + timeout_s)
+        send = (
+            self._shared.send
+            if self._is_prompt and partition is None
+            else partial(self.send, fixed_partition=partition)
+        )
+        with self._shared.writer():
+            for topic, indexes in indexes_by_topic.items():
+                send(topic, [new[index][1:] for index in indexes], partial(own.answer, indexes))
+            reasons = await_reasons(own, joined, time.monotonic() + timeout_s)
         if names:
             self.in_flight.end(names, reasons, own, time.monotonic())
             if UNANSWERED in reasons and self._problems.has_served_since(started_at):
@@ -346,6 +364,8 @@ class TaskProducer:
     def _run_callbacks(self) -> None:
         answered = list(self._sends_with_reports)
         self._sends_with_reports.clear()
+        if answered and self.listener is not None:
+            _tell(self.listener, answered)
         for reports in answered:
             send, (answers, failures) = reports.send, reports.take()
             if answers:
@@ -385,6 +405,18 @@ class Producers(NamedTuple):
     prompt: TaskProducer
     bulk: TaskProducer
     durable: TaskProducer
+
+
+def _tell(listener: WriteListener, answered: Sequence[DeliveryReports]) -> None:
+    rows = []
+    for reports in answered:
+        if reports.rows:
+            rows += reports.rows
+            reports.rows.clear()
+        elif reports.send.topic == listener.topic:  # a record that has failed may have been stored too
+            listener.writing()
+    if rows:
+        listener.stored(rows)
 
 
 def _reason(error: object) -> str:

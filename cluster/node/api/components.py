@@ -23,6 +23,7 @@ from quorate.cluster.node.recovery.owner_upkeep import OwnerUpkeep
 from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.key_gate import KeyGate
+from quorate.cluster.node.submitting.local_keys import LocalKeys
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.jobs import Jobs
@@ -40,6 +41,7 @@ class ApiComponents:
     gate: KeyGate
     owner_record: OwnerUpkeep
     submits: Submits
+    local_keys: LocalKeys
     aliases: AliasKeeper
     tasks: NodeTasks
     cancels: Cancels

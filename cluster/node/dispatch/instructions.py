@@ -16,7 +16,7 @@ from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
 from quorate.cluster.values.formats.envelope import Envelope
-from quorate.cluster.values.log.log_events import Progress, Reread
+from quorate.cluster.values.log.log_events import Progress, Reopen, Reread, ScanNow
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Waiting
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
@@ -149,6 +149,8 @@ Effect = (
     | Propose
     | RequestPermits
     | Hurry
+    | ScanNow
+    | Reopen
     | Watch
     | Permit
     | Withdraw

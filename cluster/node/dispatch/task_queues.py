@@ -7,6 +7,8 @@ docstring follows a task through the parts, and `instructions.py` lists what the
 from __future__ import annotations
 
 from collections.abc import Collection
+from itertools import groupby
+from operator import itemgetter
 from typing import assert_never
 
 from quorate.cluster.node.dispatch.dispatch_parts import DispatchParts
@@ -27,7 +29,17 @@ from quorate.cluster.node.dispatch.loans import loan_messages as loans
 from quorate.cluster.node.dispatch.rereads import OverflowHead, UnreadDependents
 from quorate.cluster.node.dispatch.review.review import Review
 from quorate.cluster.node.dispatch.upkeep import Upkeep
-from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, LogEvent, Opened, Scanned
+from quorate.cluster.values.log.log_events import (
+    Closed,
+    Fetched,
+    Leaving,
+    LogEvent,
+    Opened,
+    Reopen,
+    Scanned,
+    ScanNow,
+    Written,
+)
 from quorate.cluster.values.log.queues import IndexSummary, QueueId
 from quorate.cluster.values.log.records import RawRecords, Source
 
@@ -124,14 +136,16 @@ class TaskQueues:
         parts = self._parts
         match event:
             case Scanned():
-                parts.ordering.scanned(event.groups)
-                parts.index.add(event, now)
-                parts.dependents.read(event.partition.assignment, event.groups, now, wall_ms)
+                self._scanned(event, now, wall_ms)
+            case Written():
+                self._written(event, now, wall_ms)
             case Fetched(request=request) if request.number not in parts.rereads:  # the bodies of a loan
                 if (feed := self._borrower_of(request.number)) is not None:
                     feed.borrower.fetched(event, now, wall_ms)
                     self._pass_on(feed)
             case Fetched():
+                if (partition := self._partition(event.request.partition)) is not None:
+                    event = partition.early.up_to_first_missing(event)
                 self._handle_fetched(event, now, wall_ms, is_connected=is_connected)
             case Opened():
                 parts.index.open(event, now)
@@ -161,6 +175,8 @@ class TaskQueues:
                 parts.outgoing.receive(peer, message, now)
             case loans.Awaited(keys=keys, handlers=handlers):
                 parts.instruct(Hurry(keys, handlers))
+            case loans.Writing():
+                parts.instruct(ScanNow())
         return self.own.take_instructions()
 
     def offer_due(self, records: RawRecords, slots: Slots | None) -> list[Instruction]:
@@ -183,6 +199,37 @@ class TaskQueues:
         """Do the periodic work that is due. `is_connected` says whether the local replica of the ledger is current."""
         self._upkeep.turn(now, wall_ms, is_connected=is_connected)
         return self.own.take_instructions()
+
+    def _scanned(self, scanned: Scanned, now: float, wall_ms: int) -> None:
+        if (
+            partition := self._parts.index.partitions.get(scanned.partition.assignment)
+        ) is None or partition.is_leaving:
+            return
+        if (new := partition.early.verify(scanned)) is None:
+            partition.is_leaving = True
+            self._parts.instruct(Reopen(partition.id))
+        elif new.position > partition.position:
+            self._add(new, now, wall_ms)
+
+    def _written(self, written: Written, now: float, wall_ms: int) -> None:
+        for number, group in groupby(written.rows, itemgetter(0)):
+            rows, partition = list(group), self._partition(number)
+            if partition is None or partition.is_leaving:
+                continue
+            if (new := partition.early.accept(rows, wall_ms)) is not None:
+                self._parts.counters["indexed_early"] += new.position - partition.position
+                self._add(new, now, wall_ms)
+            if rows[-1][1] >= partition.position:
+                self._parts.instruct(ScanNow())
+
+    def _add(self, records: Scanned, now: float, wall_ms: int) -> None:
+        parts = self._parts
+        parts.ordering.scanned(records.groups)
+        parts.index.add(records, now)
+        parts.dependents.read(records.partition.assignment, records.groups, now, wall_ms)
+
+    def _partition(self, number: int) -> Partition | None:
+        return next((each for each in self._parts.index.partitions.values() if each.id.number == number), None)
 
     def _borrower_of(self, number: int) -> Feed | None:
         return next((feed for feed in (self.own, *self._parts.workers) if number in feed.incoming), None)

@@ -102,7 +102,7 @@ class ExecutorFlow:
         self._permits = tasks.state.permits
         self._has_tenants = False
         self._next_publish_s = 0.0
-        inbox.can_wait = tasks.can_wait
+        inbox.can_wait, inbox.needs_room = tasks.can_wait, tasks.needs_room
 
     @property
     def may_start(self) -> bool:

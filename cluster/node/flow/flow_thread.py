@@ -2,7 +2,8 @@
 
 Other threads send it work through one inbox:
 
-- The scanner sends the records that it reads from this node's partitions of the task topic.
+- The scanner sends the records that it reads from this node's partitions of the task topic, and the
+  producers those that the node writes to them itself.
 - The delayer offers delayed tasks that have become due.
 - The node's executor and its workers report the outcomes of their tasks.
 - Other nodes send messages, because a node lends the queued tasks that it has no room for.
@@ -60,7 +61,18 @@ from quorate.cluster.node.flow.node_state import AllInFlight, FlowContext
 from quorate.cluster.node.flow.tasks_in_flight import TasksInFlight
 from quorate.cluster.node.flow.worker_flow import WorkerFlow
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.values.log.log_events import Closed, Fetched, Leaving, Opened, Progress, Reread, Scanned
+from quorate.cluster.values.log.log_events import (
+    Closed,
+    Fetched,
+    Leaving,
+    Opened,
+    Progress,
+    Reopen,
+    Reread,
+    Scanned,
+    ScanNow,
+    Written,
+)
 from quorate.cluster.values.log.queues import INDEX_BYTES_MAX, IndexSummary
 from quorate.cluster.values.log.records import PartitionId, RawRecords, RecordOrigin
 from quorate.cluster.watched_thread import WatchedThread
@@ -70,7 +82,7 @@ STOP_S = 5.0
 # The counters of `TaskQueues`, listed here so that they are reported even while they are 0. "Parked" refers to a
 # task that has waited a long time, or that is outside its queue while it runs elsewhere or awaits an operator.
 COUNTERS = (
-    *("delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
+    *("indexed_early", "delivered", "borrowed", "passed_on", "copied_forward", "moved", "parked", "parked_waiting"),
     *("parked_freed", "parked_renamed", "parked_cancelled", "parked_again", "parked_swept"),
 )
 
@@ -301,7 +313,7 @@ class FlowThread:
     def _handle(self, item: Item, now: float, wall_ms: int) -> None:
         own, queues, is_connected = self.own, self._queues, self.own.tasks.state.is_connected
         match item:
-            case Scanned() | Fetched() | Opened() | Leaving() | Closed():
+            case Written() | Scanned() | Fetched() | Opened() | Leaving() | Closed():
                 own.execute(queues.handle_log_event(item, now, wall_ms, is_connected=is_connected), now)
             case PeerMessage(peer=peer, data=data):
                 own.execute(queues.receive(peer, data, now, wall_ms, may_lend=is_connected), now)
@@ -329,6 +341,10 @@ class FlowThread:
                 self._waits.note_dependencies(keys, now)
             case Progress():  # how far a partition is finished, to be stored in Kafka
                 self._scanner.save(instruction)
+            case ScanNow():
+                self._scanner.scan_now()
+            case Reopen(partition=partition):
+                self._scanner.reopen(partition)
             case Reread():  # read records from Kafka again
                 self._scanner.reread(instruction)
             case TierResult(origin=origin, offsets=offsets, is_finished=is_finished):  # answers `offer_due`

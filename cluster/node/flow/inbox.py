@@ -86,7 +86,8 @@ class FlowInbox:
     """An unbounded queue. Only the log scanner is throttled: it reads no more from Kafka while `has_room` is false.
 
     The flow thread sets `is_index_full` while its index uses too much memory, which also pauses the scanner. It
-    sets `can_wait` to a function that says whether the successes of these keys can wait for its next turn.
+    sets `can_wait` to a function that says whether the successes of these keys can wait for its next turn, and
+    `needs_room` to one that says whether a task may be waiting for a slot.
     """
 
     def __init__(self) -> None:
@@ -95,6 +96,7 @@ class FlowInbox:
         self._scans_put = self._scans_taken = 0  # each is written by one thread
         self._unhurried: deque[Item] = deque()  # the successes that have not woken the flow thread
         self.can_wait: Callable[[Sequence[int]], bool] = lambda keys: False
+        self.needs_room: Callable[[], bool] = lambda: True
         self.is_index_full = False
 
     @property

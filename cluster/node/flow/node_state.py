@@ -27,6 +27,7 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
+from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting
@@ -83,6 +84,9 @@ class FlowContext(Protocol):
 
     @property
     def result_floor(self) -> Callable[[], int]: ...
+
+    @property
+    def fresh_results(self) -> FreshResults: ...
 
     @property
     def failed(self) -> Failed: ...

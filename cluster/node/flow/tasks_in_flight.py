@@ -61,7 +61,7 @@ _log = logging.getLogger(__name__)
 class TasksInFlight:
     """Connects the state machine to the executor, the ledger and Kafka.
 
-    Any thread may call `retried`, `died`, `envelope`, `origin`, `keys`, `unrecorded` and `can_wait`.
+    Any thread may call `retried`, `died`, `envelope`, `origin`, `keys`, `unrecorded`, `needs_room` and `can_wait`.
 
     Attributes:
         life: The state machine.
@@ -104,6 +104,7 @@ class TasksInFlight:
             history_buffer,
             wake=wake,
             result_floor=context.result_floor,
+            on_results=context.fresh_results.add,
             lane_of=self.state.lane,
         )
         self.adopt_interrupted = self._cancels.adopt_interrupted
@@ -205,11 +206,14 @@ class TasksInFlight:
         else:
             self._driver.ended(outcomes, now)
 
+    def needs_room(self) -> bool:
+        return self.needs_slots or bool(self._pending)
+
     def can_wait(self, keys: Sequence[int]) -> bool:
         """Return whether these successes can wait for the next turn, without holding up a permit or a worker."""
         if not self._can_gather(keys, self._received_s) or any(map(self.state.permits.__contains__, keys)):
             return False
-        if not (self.needs_slots or self._pending):
+        if not self.needs_room():
             return True
         capacity, tasks = self._executor.capacity(), (each.task for each in filter(None, map(self.life.record, keys)))
         return all(capacity.is_stocked(*name) for name in {(task.handler, task.kind) for task in tasks})

@@ -78,6 +78,7 @@ from quorate.cluster.values.timings import KILL_AFTER_S, LEASE_MARGIN_S
 from quorate.consensus import TAKEN, ClaimKind, ExecuteAnswer
 from quorate.executor import Answer, ExecutorFull, ExecutorStopped, Lane, Outcome, Status, Task
 
+FEW_RESULTS = 16  # more that end together belong to a bulk submit, whose caller reads them from Kafka
 ToStore = StoreResults | Failures | Undecodable | Hook
 
 
@@ -100,6 +101,7 @@ class LifeDriver:
         history_buffer: Records runs in the run history.
         wake: Wakes the flow thread when the ledger has answered.
         result_floor: Returns the key below which a missing result may count as gone.
+        on_results: Gets the keys and results of a few successes, once Kafka has those that need storing.
         lane_of: Returns the lane in which a queue's tasks would run now.
     """
 
@@ -114,11 +116,13 @@ class LifeDriver:
         *,
         wake: Callable[[], None],
         result_floor: Callable[[], int],
+        on_results: Callable[[Sequence[int], Iterable[bytes], float], None] = lambda *_: None,
         lane_of: Callable[[QueueId], str] = attrgetter("lane"),
     ) -> None:
         self._hook_keys = HookKeys(ledger, wake)
         self._result_floor = result_floor
         self._lane_of = lane_of
+        self._on_results = on_results
         self._prefix = retrying.prefix
         self._ledger = ledger
         self._executor = executor
@@ -160,6 +164,8 @@ class LifeDriver:
         self._record_sample(keys, RunState.DONE, run_s)
         if keys and not results and min(keys) < self._result_floor():
             results = [NONE_RESULT] * len(keys)  # without a record, readers could not tell None from an expired result
+        if not results and len(keys) <= FEW_RESULTS:
+            self._on_results(keys, repeat(NONE_RESULT), now)
         self.handle(RunsSucceeded(keys=keys, results=results), now)
 
     def ended(self, outcomes: Sequence[Outcome], now: float) -> None:
@@ -207,7 +213,10 @@ class LifeDriver:
                     dead_topic(self._prefix), request.dead_partition, request.dead_key, request.dead_record
                 )
             else:
-                self.handle(WriteAcked(keys=[request.keys[at] for at in positions]), now)
+                keys = [request.keys[at] for at in positions]
+                if isinstance(request, StoreResults) and len(keys) <= FEW_RESULTS:
+                    self._on_results(keys, [request.results[at] for at in positions], now)
+                self.handle(WriteAcked(keys=keys), now)
         self.store.send_again(now)
         for event in self._ledger_calls.events(now):
             self._count_answer(event)

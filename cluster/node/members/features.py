@@ -12,3 +12,4 @@ KEY_SKIPS = _0_8
 LEGACY_MIGRATION = _0_8  # a node of 0.7 reads the legacy topics, and could run a task while its copy runs
 UNIQUE_FINGERPRINTS = _0_8
 SCHEDULE_REWINDS = _0_8
+SCAN_PAUSES = _0_8  # a node of 0.7 does not say when it writes to another node's partitions

@@ -30,6 +30,7 @@ from quorate.cluster.node.schedules.schedules import Schedules
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
+from quorate.cluster.node.submitting.local_keys import Layout, LocalKeys
 from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
@@ -128,6 +129,10 @@ class ApiParts:
             gate=gate,
             owner_record=kafka.ownership.record,
             submits=submits,
+            local_keys=LocalKeys(
+                lambda count, timeout_s: submits.keys.reserve(count, timeout_s=timeout_s),
+                lambda: _layout(local, running),
+            ),
             aliases=aliases,
             tasks=task_states,
             explanations=TaskInspector(
@@ -174,6 +179,13 @@ class ApiParts:
             early=early,
             partition_count=lambda: scanner.task_partitions,
         )
+
+
+def _layout(local: LocalParts, running: RunningParts) -> Layout | None:
+    if not any(worker.is_taking for worker in local.workers.connected):
+        return None
+    partitions, hosts = running.scanner.task_partitions, 1 + sum(bool(each.workers) for each in local.others.connected)
+    return Layout(partitions, [number for number in running.flow.summary.partitions if number < partitions], hosts)
 
 
 def _submits(local: LocalParts, kafka: KafkaParts, absent: AbsentHandlers, aliases: AliasKeeper) -> Submits:

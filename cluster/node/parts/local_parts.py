@@ -20,6 +20,7 @@ from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.alias_repair import AliasRepair
 from quorate.cluster.node.submitting.aliases import AliasTable
@@ -66,6 +67,7 @@ class LocalParts:
         self.inbox = FlowInbox()
         self.reports = TaskReports()
         self.result_floor: Callable[[], int] = lambda: 0  # until the result reader exists
+        self.fresh_results = FreshResults(settings.result_ttl_s)
         self.ledger = KeyService(
             settings.listen,
             settings.peers,

@@ -12,8 +12,10 @@ from functools import partial
 from quorate.cluster.kafka.consuming.log_scanner import LogScanner
 from quorate.cluster.node.delays.delay_lookup import is_record_replaced
 from quorate.cluster.node.delays.delayer import Delayer
+from quorate.cluster.node.dispatch.loans.loan_messages import Writing, encode_message
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
+from quorate.cluster.node.members import features
 from quorate.cluster.node.partitions.drain import Drain
 from quorate.cluster.node.partitions.partition_keeper import PartitionKeeper
 from quorate.cluster.node.parts.kafka_parts import KafkaParts
@@ -39,7 +41,11 @@ class RunningParts:
             failed=local.failed,
             monitor=kafka.ownership.heartbeat.client,  # lets the scanner close its own consumer while it is idle
             watch=kafka.watch,
+            tell_others=partial(_tell_of_writes, ledger),
+            are_writes_told=lambda: not (ledger.away() or local.others.older_than(features.SCAN_PAUSES)),
         )
+        for producer in kafka.producers:
+            producer.listener = self.scanner.own_writes
         self.results = ResultReader(
             settings,
             kafka.producers.durable,
@@ -78,6 +84,11 @@ class RunningParts:
         local = self._local
         shared = local, self.flow, local.inbox, local.reports, local.workers.totals
         local.workers.open(Host(*shared, self._producer, self.partition_keeper, loss))
+
+
+def _tell_of_writes(ledger: KeyService) -> None:
+    for peer in ledger.linked():
+        ledger.send(peer, encode_message(Writing()))
 
 
 def _both(first: Callable[[], None], second: Callable[[], None]) -> Callable[[], None]:

@@ -2,7 +2,8 @@
 
 A background thread indexes each record under its task's key. It follows new records from the moment it starts, and
 reads the *backlog* of older ones in between, except for the results that the saved index covers. A new task's result is
-therefore available at once, however much is stored. A non-voting node reads nothing until it gets a query.
+therefore available at once, however much is stored. A non-voting node reads nothing until it gets a query, and
+while nobody asks, a voter reads a steady stream of results in batches.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from pyroaring import BitMap64
 
 from quorate.cluster.atomic_files import replace_file
 from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.kafka.consuming.fetch_pauses import FetchPauses
 from quorate.cluster.kafka.consuming.reader_errors import ReaderErrors
 from quorate.cluster.kafka.consuming.whole_topics import Rows, WholeTopics
 from quorate.cluster.kafka.queries.lag import TopicEnds
@@ -104,7 +106,9 @@ class ResultReader(WatchedThread):
             self._saved_stamp = self._stamp_path.read_text(encoding="ascii")
         self._upkeep_at = 0.0
         self._was_asked = threading.Event()
-        super().__init__("results", self._run, failed)
+        self._wake = threading.Event()
+        self._pauses = FetchPauses(self._wake, lambda: not self.stopping.is_set())
+        super().__init__("results", self._run, failed, self._wake.set)
 
     def find(self, keys: Iterable[int], *, has_read_all: bool = False) -> dict[int, Found]:
         """Look up results in memory. Pass `has_read_all` if that method has just returned True for these keys.
@@ -112,6 +116,7 @@ class ResultReader(WatchedThread):
         An answer has the result's value, or the offset ranges (*spans*) to pass to `fetch`. It says that a result is
         gone only with `has_read_all`, because a task with an old key may have just stored one that is not indexed yet.
         """
+        self._pauses.hurry()
         with self._lock:
             found = self._index.find(keys, wall_clock_ms())
         return found if has_read_all else {key: Found() if one.is_gone else one for key, one in found.items()}
@@ -183,6 +188,7 @@ class ResultReader(WatchedThread):
 
     def _has_read(self, topic: str, timeout_s: float, lowest_key: int) -> bool:
         self._was_asked.set()
+        self._pauses.hurry()
         # Offsets say nothing if a topic was replaced, and a missing result would then be mistaken for None.
         is_verified = self._follower.begin_verify(timeout_s)
         try:
@@ -276,7 +282,8 @@ class ResultReader(WatchedThread):
                 or self._has_new_partitions
                 or self._is_rotated.is_set()
             ):
-                for batch in topics.poll():
+                self._wake.clear()
+                for batch in topics.poll(self._pauses):
                     with self._index_changed:
                         self._add(batch)
                         self._index_changed.notify_all()
@@ -300,10 +307,12 @@ class ResultReader(WatchedThread):
     def _add(self, batch: Rows) -> None:
         (topic, number), rows, stop, is_backlog = batch
         if topic == self._dead_topic:
+            self._pauses.hurry()
             dead = [row for row in rows if self._settled.add(row[2], decode_dead(row[3]), f"{number}:{row[0]}")]
             self._dead_index.add(number, _entries(dead), wall_clock_ms(), is_backlog=is_backlog)
         else:
-            entries = _entries(rows)
+            if entries := _entries(rows):
+                self._pauses.allow()
             self._index.add(number, entries, wall_clock_ms(), is_backlog=is_backlog)
             self._saved.indexed(number, entries)
             if len(entries) < len(rows):

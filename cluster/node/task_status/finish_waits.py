@@ -55,6 +55,16 @@ class FinishWaits:
             self._has_short_wait.set()
         self._check(wait)
 
+    def wait(self, keys: Sequence[int], timeout_s: float) -> None:
+        """Block until the tasks have finished, at most for the timeout. The caller's thread keeps its own time."""
+        ended, wait = threading.Event(), _Wait(keys, time.monotonic() + timeout_s)
+        self._callbacks[wait] = ended.set
+        self._check(wait)
+        while not (self._is_closing.is_set() or ended.wait(min(wait.deadline - time.monotonic(), CLOSING_POLL_S))):
+            if time.monotonic() >= wait.deadline:
+                break
+        self._end(wait)
+
     def ledger_changed(self) -> None:
         if waits := list(self._callbacks):  # the copy is atomic
             # The last key usually finishes last.

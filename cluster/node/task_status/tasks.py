@@ -11,7 +11,6 @@ No single place knows the state of every task, so `NodeTasks` combines these sou
 
 from __future__ import annotations
 
-import threading
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
@@ -138,6 +137,8 @@ class NodeTasks:
 
     def _find_results(self, keys: Sequence[int], deadline: float) -> dict[int, Found]:
         """Return the results of succeeded tasks. One that could not be read in time has no value and is not gone."""
+        if len(fresh := self._context.fresh_results.find(keys, time.monotonic())) == len(keys):
+            return {key: Found(value) for key, value in fresh.items()}
         results = self._results.find(keys)
         # These tasks returned None, or their results are gone, or the reader has not reached their results yet.
         missing = [key for key, found in results.items() if found == _NOTHING_FOUND]
@@ -169,10 +170,9 @@ class NodeTasks:
 
     def wait(self, keys: Sequence[int], *, timeout_s: float) -> list[int]:
         """Wait until the tasks have finished, and return the keys of those that still have not."""
-        if timeout_s > 0:
-            ended = threading.Event()
-            self.when_finished(keys, timeout_s, ended.set)
-            ended.wait()
+        if keys and timeout_s > 0:
+            self._sites.flow.note_waiter(keys)
+            self._waiters.wait(keys, timeout_s)
         return self._waiters.unfinished(keys)
 
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:

@@ -32,6 +32,7 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals
@@ -94,6 +95,7 @@ class _WorkerContext:
     orders: OrderTable
     permits: PermitsTable
     result_floor: Callable[[], int]
+    fresh_results: FreshResults
     failed: Failed
 
 
@@ -139,6 +141,7 @@ class ConnectedWorker:
             orders=node.orders,
             permits=node.permits,
             result_floor=node.result_floor,
+            fresh_results=node.fresh_results,
             failed=self._failed,
         )
         shared = host.flow.shared

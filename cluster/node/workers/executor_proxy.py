@@ -313,7 +313,7 @@ class ExecutorProxy:
             self._inbox.ended(outcomes)
 
     def _update_room(self, room: Room, report: Report) -> bool:
-        """Return whether more tasks may be able to start than before."""
+        """Return whether tasks may be able to start now that could not before."""
         if report.forgets or len(self._profiles) > PROFILES_MAX:
             self._profiles, self._undescribed = {}, {}
         profiles = {name: _profile_of(each) for name, each in report.descriptions.items()}
@@ -329,7 +329,8 @@ class ExecutorProxy:
             self.waiting_tasks = room.waiting_tasks
             while self._unaccounted and self._unaccounted[0][0] <= room.received:
                 self._unaccounted.popleft()
-            return not is_same or self._snapshot.may_have_more_room_than(before)
+            has_grown = self._snapshot.may_have_more_room_than(before)
+        return not is_same or (has_grown and self._inbox.needs_room())
 
     def _close(self, keys: Iterable[int]) -> list[int]:
         """Return those of the keys whose outcomes were due, and accept no further ones for them."""

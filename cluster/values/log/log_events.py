@@ -8,6 +8,8 @@ as a `LogEvent` to the flow thread. The events of one assignment are:
 
     Opened, any number of Scanned, Leaving (only in a handover), Closed
 
+The node's producers also send `Written`, so that its own records need not wait for the scan.
+
 The flow thread sends back `Reread` to get records again, and `Progress` to have an offset committed. `Progress` may
 include a checkpoint, which is written to the partition itself so that the next owner need not scan those records again.
 """
@@ -66,6 +68,15 @@ class Scanned(NamedTuple):
     checkpoint_bytes: int = 0
 
 
+class Written(NamedTuple):
+    """Records that this node has written to the task log, and that all replicas have, ordered by partition and offset.
+
+    Each row has a partition number, an offset, a key and a value.
+    """
+
+    rows: Sequence[tuple[int, int, bytes, bytes]]
+
+
 class Leaving(NamedTuple):
     """The partition is being handed over. Scanning has stopped, and the flow thread owes a final `Progress`."""
 
@@ -118,7 +129,17 @@ class Progress(NamedTuple):
     is_last: bool = False
 
 
-LogEvent = Opened | Scanned | Leaving | Closed | Fetched
+class ScanNow(NamedTuple):
+    """A request to scan without pauses for a while, because there may be records for which no `Written` comes."""
+
+
+class Reopen(NamedTuple):
+    """A request to close a partition and open it again, because its records differ from those that were `Written`."""
+
+    partition: LogPartition
+
+
+LogEvent = Opened | Scanned | Written | Leaving | Closed | Fetched
 
 
 class LogInbox(Protocol):

@@ -252,7 +252,7 @@ def test_grpc_and_the_submit_port_take_the_documented_layout_and_refuse_others(n
 
         def is_submitted_by_the_port() -> bool:
             links.learn(node.api, answers[0])
-            answers[1:] = [links.submit(node.api, request, 30)]
+            answers[1:] = [links.call(node.api, request, 30)]
             return answers[1] is not None
 
         until(is_submitted_by_the_port, "the submit port is connected")

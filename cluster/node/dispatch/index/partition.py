@@ -18,6 +18,7 @@ from collections.abc import Sequence
 
 from pyroaring import BitMap64
 
+from quorate.cluster.node.dispatch.index.early_records import EarlyRecords
 from quorate.cluster.node.dispatch.index.overflow import UnservedTenants
 from quorate.cluster.node.dispatch.index.subqueue import Subqueue
 from quorate.cluster.values.formats.checkpoint import Checkpoint, OpenOffsets
@@ -38,7 +39,8 @@ class Partition:
 
     Attributes:
         open: All unfinished offsets below `position`.
-        position: The offset after the last scanned record.
+        position: The offset after the last indexed record.
+        early: The indexed records that the scan has not reached yet.
         end: The end of the log when the partition was opened.
         is_leaving: Whether the partition is being handed over to another node, so that no more of its tasks start.
         changes: How often `open` has been updated. A new checkpoint is written only if this number has grown.
@@ -56,6 +58,7 @@ class Partition:
         self.open = BitMap64()
         self.unserved = UnservedTenants()
         self.position = self._reported_offset = opened.start
+        self.early = EarlyRecords(self.id, opened.checkpoint.position if opened.checkpoint else opened.start)
         self.is_leaving = False
         self.copied_ms: dict[bytes, int] = {}
         self.changes = self._checkpointed_changes = 0
@@ -66,7 +69,7 @@ class Partition:
 
     @property
     def oldest(self) -> int:
-        """The offset to commit: the oldest unfinished one, or the scan position."""
+        """The oldest unfinished offset, or `position`."""
         return int(self.open.min()) if self.open else self.position
 
     def advance(self, position: int, size: int) -> None:
@@ -122,6 +125,7 @@ class Partition:
                 checkpoint, self._checkpointed_changes = self._checkpoint(), self.changes
             self._next_checkpoint_s = now + max(CHECKPOINT_EVERY_S, size / CHECKPOINT_BYTES_PER_S)
             self._position_at_last_interval = self.position
+        oldest = min(oldest, self.early.scanned)
         if oldest == self._reported_offset and checkpoint is None and not is_last:
             return None
         self._reported_offset = oldest
@@ -130,7 +134,7 @@ class Partition:
     def _checkpoint(self) -> Checkpoint:
         """A checkpoint must name each task's tenant, so it ends before the first task in an overflow."""
         overflows = [subqueue for queue, subqueue in self.subqueues.items() if queue.tenant == OVERFLOW]
-        position = min((subqueue.open.min() for subqueue in overflows), default=self.position)
+        position = min([self.early.scanned, *(subqueue.open.min() for subqueue in overflows)])
         queues = []
         for queue, subqueue in self.subqueues.items():
             offsets = subqueue.open.copy()

@@ -95,7 +95,11 @@ class Awaited(_Message, frozen=True):
     handlers: Sequence[str] = ()
 
 
-Message = Offers | Ask | Loan | Settle | Holding | Awaited
+class Writing(_Message, frozen=True):
+    """Any node's notice that it writes to partitions of other nodes (`kafka/consuming/own_writes.py`)."""
+
+
+Message = Offers | Ask | Loan | Settle | Holding | Awaited | Writing
 
 
 _MESSAGE: msgpack.Decoder[Message] = msgpack.Decoder(Message)

@@ -51,6 +51,9 @@ class Node:
         self.requests.append(request)
         return self.answer(call)
 
+    def wait(self, request, _call):
+        return pb.WaitResponse(open_keys=request.keys[1:])
+
 
 class Asking:
     """Of both kinds of clients what they have in common: `submit` is None where gRPC is to be asked."""
@@ -60,7 +63,13 @@ class Asking:
         self._links = AsyncSubmitLinks(access) if new_loop else SubmitLinks(access)
 
     def submit(self, timeout_s: float = WITHIN_S) -> pb.SubmitResponse | None:
-        return self._do(self._links.submit, API, REQUEST, timeout_s)
+        return self._do(self._links.call, API, REQUEST, timeout_s)
+
+    def wait(self, keys) -> pb.WaitResponse | None:
+        if (answer := self._do(self._links.call, API, pb.WaitRequest(keys=keys), WITHIN_S)) is None:
+            self._do(self._links.learn, API, pb.WaitResponse())
+            self.rest()
+        return answer
 
     def learn(self, port: pb.SubmitPort | None) -> None:
         self._do(self._links.learn, API, pb.SubmitResponse(submit_port=port))
@@ -112,7 +121,7 @@ def asking(new_loop: NewLoop) -> Iterator[Asking]:
 
 @pytest.fixture
 def server(node: Node) -> Iterator[SubmitServer]:
-    made = SubmitServer(node.submit, "127.0.0.1:0", 0, Guard())
+    made = SubmitServer(node.submit, node.wait, "127.0.0.1:0", 0, Guard())
     yield made
     made.stop()
 
@@ -125,6 +134,22 @@ def test_who_submits_again_does_it_by_the_port(asking: Asking, server: SubmitSer
     asking.connect(port)
     assert asking.submit() == ANSWER
     assert set(map(str, node.requests)) == {str(REQUEST)}
+
+
+def test_repeated_waits_use_the_port(asking: Asking, server: SubmitServer) -> None:
+    asking.connect(server.start())
+    deadline = time.monotonic() + WITHIN_S
+    while (answer := asking.wait([7, 8])) is None:
+        assert time.monotonic() < deadline, "no wait uses the port"
+    assert answer == pb.WaitResponse(open_keys=[8])
+    assert asking.submit() == ANSWER
+
+
+def test_a_node_of_0_7_gets_no_waits_on_its_port(asking: Asking, server: SubmitServer) -> None:
+    port = server.start()
+    port.serves_waits = False
+    asking.connect(port)
+    assert [asking.wait([7]) for _ in range(20)] == [None] * 20
 
 
 def test_refusals_are_those_of_grpc(asking: Asking, server: SubmitServer, node: Node) -> None:
@@ -190,9 +215,9 @@ def test_it_listens_where_the_api_does(options: dict[str, Any], place: object) -
 
 
 def test_a_port_that_cannot_be_had_ends_the_start_only_if_it_was_asked_for(node: Node) -> None:
-    assert SubmitServer(node.submit, "192.0.2.1:0", 0, Guard()).start() is None
+    assert SubmitServer(node.submit, node.wait, "192.0.2.1:0", 0, Guard()).start() is None
     with pytest.raises(SettingsError, match=r"--submit-port: 192.0.2.1:7102 .* -1 to disable it"):
-        SubmitServer(node.submit, "192.0.2.1:7102", 7102, Guard()).start()
+        SubmitServer(node.submit, node.wait, "192.0.2.1:7102", 7102, Guard()).start()
 
 
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
@@ -244,7 +269,7 @@ def test_tokens_and_certificates_are_asked_for_here_too(new_loop: NewLoop, node:
         "certificate": Access(ca=of_node.ca, certificate=of_shop.certificate, key=of_shop.key),
     }
     for what, guard in guards.items():
-        server = SubmitServer(node.submit, "127.0.0.1:0", 0, guard)
+        server = SubmitServer(node.submit, node.wait, "127.0.0.1:0", 0, guard)
         port = server.start()
         known, unknown = (Asking(new_loop=new_loop, access=access) for access in (shown[what], trusting))
         try:

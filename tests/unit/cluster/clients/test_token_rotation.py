@@ -67,7 +67,7 @@ def test_the_worker_role_is_between_submit_and_operate(tokens: Path, guard: Guar
 
 
 def test_a_revoked_token_loses_its_connection_to_the_submit_port(tokens: Path, guard: Guard) -> None:
-    server = SubmitServer(Node().submit, "127.0.0.1:0", 0, guard)
+    server = SubmitServer(Node().submit, None, "127.0.0.1:0", 0, guard)
 
     def is_disconnected() -> bool:
         try:

@@ -44,7 +44,8 @@ class IndexAndTwin(RuleBasedStateMachine):
             self.log.records.append((encode_key(offset + 1), header_of(queue) + body(offset)))
             self.waiting[offset] = queue
         self.now += 0.6
-        self.index.add(Scanned(PARTITION, *self.log.read(first, first + len(queues), 1 << 20), 0), self.now)
+        scanned = Scanned(PARTITION, *self.log.read(first, first + len(queues), 1 << 20), 0)
+        self.index.add(self.index.partitions[PARTITION.assignment].early.verify(scanned), self.now)
 
     @rule(queue=QUEUES, count=st.integers(1, 6))
     def take(self, queue: QueueId, count: int) -> None:
