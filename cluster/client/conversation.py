@@ -51,7 +51,6 @@ BUSY_PAUSE_S = 0.2  # pause after a node had too many waiting calls to block
 # Submits wait while keys are being reserved, so the block size grows until one block lasts this long.
 BLOCK_SHOULD_LAST_S = 1.0
 SINGLE_TASKS_MAX = 16  # for a submit of at most so many tasks, the node may choose keys that are not consecutive
-SINGLE_BLOCK_MAX = 4096
 STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE = Backoff(0.05, 1.0)
 RESULT_PAUSE_S = 0.05  # a node learns that a task has finished before it has read the result from Kafka
@@ -307,7 +306,7 @@ class Conversation:
 
     def forget_keys(self) -> None:
         """Discard the reserved keys, which belong to another process or cluster."""
-        self._keys = deque()
+        self._keys, self._reserved_at = deque(), None
 
     def draw(self, count: int, timeout_s: float) -> Steps[list[int]]:
         """Return `count` unused keys, reserving more if necessary."""
@@ -329,9 +328,7 @@ class Conversation:
         """Return a new block of keys. A client's first request may make it move to another node."""
         addresses = len(self.addresses) if self._reserved_at is None and not self.failures else 0
         count = min(max(least, self._next_block_size()), wire.KEYS_MAX)
-        request = pb.ReserveRequest(count=count)
-        if is_for_single_tasks and count <= SINGLE_BLOCK_MAX:
-            request.is_for_single_tasks, request.addresses = True, addresses
+        request = pb.ReserveRequest(count=count, is_for_single_tasks=is_for_single_tasks, addresses=addresses)
         response = yield from self.call("Reserve", request, deadline)
         if response.addresses_to_skip:
             for _ in range(response.addresses_to_skip % len(self.addresses)):

@@ -104,6 +104,7 @@ class Executor:
             started as the use approaches it. The limits of the machine and the control group always apply.
         gather_gap_s: If set, a batch that is not full starts once no task has been offered for this many seconds. Use
             it if batches fill in your own backlog.
+        ends_if_suspended: If this process is suspended until its lease ends, kill the runs without a lease too.
 
     Attributes:
         handlers: Declarations of the loaded handlers, by name. Do not modify this dictionary.
@@ -134,6 +135,7 @@ class Executor:
         worker_memory_mb: int | None = None,
         memory_mb: int | None = None,
         gather_gap_s: float | None = None,
+        ends_if_suspended: bool = False,
     ) -> None:
         if (why := needs_linux("an executor")) is not None:
             raise ExecutorError(why)
@@ -175,6 +177,7 @@ class Executor:
             task_log=task_log,
             worker_memory_mb=worker_memory_mb,
             memory_mb=memory_mb,
+            ends_if_suspended=ends_if_suspended,
         )
         self._owner = OwnerThread(all_sources, self.handlers, self._intake, callbacks, settings)
         self._start_lock = threading.Lock()

@@ -72,6 +72,7 @@ class OwnerSettings:
     task_log: LogForm | None
     worker_memory_mb: int | None
     memory_mb: int | None
+    ends_if_suspended: bool = False
 
 
 class OwnerThread:
@@ -110,6 +111,7 @@ class OwnerThread:
         for source in sources[1:]:
             self.sources.add(source, time.monotonic())
         self.supervisor = RunnerSupervisor(intake.fd, settings.task_log, settings.worker_memory_mb)
+        self.supervisor.ends_if_suspended = settings.ends_if_suspended
         self.commands = OwnerCommands(self.scheduler, self._outcomes, self.supervisor, self._table.handlers)
         self.dispatch = MessageDispatch(self.scheduler, self._outcomes, self.sources)
         self._reporter = Reporter(self.scheduler, self._outcomes, self.dispatch, intake, callbacks)

@@ -114,7 +114,7 @@ def _serve(settings: WorkerSettings, shutdown: Shutdown, **options: Any) -> None
     nodes.shuffle()
     options |= {"slots": settings.slots, "memory_mb": settings.memory_mb, "gather_gap_s": GATHER_GAP_S}
     name = settings.name or f"{os.uname().nodename}-{os.getpid()}"
-    program = Worker(name, nodes, access, partial(Executor, **options))
+    program = Worker(name, nodes, access, partial(Executor, ends_if_suspended=True, **options))
     with serving_probes(settings.probes, program.why_not_ready):
         _run(program, settings, shutdown)
 

@@ -91,6 +91,10 @@ class SlotTable:
             return False
         return not all(self.has_lease(lease, now) for lease in {*self.leases.tolist()} - {0})
 
+    def has_outlived_the_lease(self, now: float) -> bool:
+        """Return whether the current lease has expired, and any task is running, with or without it."""
+        return not self.has_lease(self._header[_LEASE], now) and bool(self.running())
+
     @property
     def was_killed_for_lease(self) -> bool:
         """Whether the process was ended because a task outlived its lease."""

@@ -38,10 +38,11 @@ ForkServerEvent = tuple[Any, list[int]]
 class ForkServerClient:
     """Starts one fork server. Requests may be sent before the server is ready.
 
-    The server kills any runner that uses more than `memory_bytes_max`, unless that is 0.
+    The server kills any runner that uses more than `memory_bytes_max`, unless that is 0. `Executor` describes
+    `ends_if_suspended`.
     """
 
-    def __init__(self, memory_bytes_max: int = 0) -> None:
+    def __init__(self, memory_bytes_max: int = 0, ends_if_suspended: bool = False) -> None:
         self.socket, server_end = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         self.socket.setblocking(False)
         # Runners use exactly the node's module search path (hence -P), in which "" means the working directory.
@@ -51,6 +52,8 @@ class ForkServerClient:
         try:
             if memory_bytes_max:
                 send(self.socket, ["memory", memory_bytes_max])
+            if ends_if_suspended:
+                send(self.socket, ["ends_if_suspended"])
             self._process = subprocess.Popen(
                 [*COMMAND, str(server_end.fileno()), *([] if original_path is None else [original_path])],
                 pass_fds=(server_end.fileno(),),

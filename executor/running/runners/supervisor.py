@@ -47,6 +47,7 @@ class RunnerSupervisor:
 
     Attributes:
         lease: The ID of the node's current lease.
+        ends_if_suspended: See `Executor`. Set it before the first runner starts.
     """
 
     def __init__(self, wake_fd: int, log: LogForm | None = None, memory_mb: int | None = None) -> None:
@@ -66,6 +67,7 @@ class RunnerSupervisor:
         self._next_start_s = 0.0
         self._failed_starts = 0
         self.lease = 0
+        self.ends_if_suspended = False
         self._until_s = 0.0  # when the lease expires
 
     @property
@@ -119,7 +121,7 @@ class RunnerSupervisor:
             return
         self._started_s = now
         try:
-            self._server = server = ForkServerClient(int(self._memory_mb * MEGABYTE))
+            self._server = server = ForkServerClient(int(self._memory_mb * MEGABYTE), self.ends_if_suspended)
         except OSError as error:
             self._back_off(now, f"it could not be started: {error}")
             return

@@ -47,6 +47,7 @@ from quorate.executor.running.worker_process.main import main as run_worker
 from quorate.executor.running.worker_process.memory_limit import CHECK_S, MemoryWatch, prefer_as_oom_victim
 from quorate.executor.running.worker_process.orphans import kill_orphans, mark_worker, reap_orphans
 from quorate.executor.running.worker_process.preloaders import EXIT_S, Preloaders
+from quorate.executor.running.worker_process.process_tree import is_suspended
 
 ORPHAN_GRACE_S = 1.0  # workers end themselves when the node is gone; one that holds the GIL in C code cannot
 LEASE_CHECK_S = 0.25  # a lease counts as expired one second early, and this interval must be far shorter
@@ -81,6 +82,7 @@ class ForkServer:
         self._last_will: list[str] = []
         self._memory = MemoryWatch()
         self._memory_bytes_max = 0  # for each worker; 0 means no limit
+        self._ends_if_suspended = False  # see `Executor`
         # Watch the node's process itself, because processes that the node forked may keep its sockets open.
         self._exits = ProcessExitWatcher()
         self._node_fd = self._exits.descriptor(os.getppid())
@@ -143,7 +145,8 @@ class ForkServer:
     def _kill_expired_leases(self) -> None:
         now = time.monotonic()
         for pid, child in self._children.items():
-            if child.table.has_expired_lease(now):
+            is_abandoned = self._ends_if_suspended and child.table.has_outlived_the_lease(now)
+            if child.table.has_expired_lease(now) or (is_abandoned and is_suspended(os.getppid())):
                 child.table.record_lease_kill()
                 os.kill(pid, signal.SIGKILL)  # not reaped yet, so the pid cannot have been reused
 
@@ -167,6 +170,9 @@ class ForkServer:
                 return True
             case ["memory", int(bytes_max)]:
                 self._memory_bytes_max = bytes_max
+                return True
+            case ["ends_if_suspended"]:
+                self._ends_if_suspended = True
                 return True
         self._fork_worker(request, fds)
         for fd in fds:

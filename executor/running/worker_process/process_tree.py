@@ -38,6 +38,13 @@ def read_process(pid: int) -> Process | None:
         return None
 
 
+def is_suspended(pid: int) -> bool:
+    try:
+        return _stat(f"/proc/{pid}")[STATE] == b"T"
+    except (OSError, IndexError):
+        return False
+
+
 def _stat(directory: str) -> list[bytes]:
     return Path(directory, "stat").read_bytes().rpartition(b")")[2].split()
 

@@ -146,3 +146,19 @@ def test_a_node_that_lost_its_quorum_reports_why_it_is_not_ready(clusters):
             until(lambda: [(view.ready, view.why_not_ready) for view in client.nodes()] == said, "it says so")
     finally:
         cluster.kill(staying["name"])
+
+
+def test_a_node_that_cannot_record_an_outcome_names_the_task_and_exits_with_an_error(tmp_path, clusters):
+    cluster = clusters.start(2, ("tests.integration.nodes.stopped_handlers",))
+    began, ended, gate = (tmp_path / name for name in ("began", "ended", "gate"))
+    key = cluster.client.submit("long", str(began), str(ended), LONG_S, str(gate)).key
+    until(lambda: began.exists() and began.read_text(), "it has written its process ID")
+    node = node_of_worker(cluster.nodes, int(began.read_text()))
+    [other] = set(cluster.names) - {node["name"]}
+
+    cluster.kill(other)
+    psutil.Process(node["pid"]).send_signal(signal.SIGTERM)
+    gate.touch()
+
+    assert cluster.await_end(node["name"], timeout_s=WITHIN_S) == 1
+    assert f"count as lost: {key}" in " ".join(Path(node["data_dir"], "node.log").read_text().split())

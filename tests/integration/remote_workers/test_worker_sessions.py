@@ -3,6 +3,7 @@
 import os
 import signal
 
+import psutil
 import pytest
 
 from quorate.cluster.local.cluster_file import is_running, read_state
@@ -97,6 +98,36 @@ def test_the_death_of_a_worker_uses_no_attempt(clusters, tmp_path):
     cluster.client.wait([most.key], WITHIN_S)
     assert cluster.client.status(most.key).error.startswith("abandoned")
     assert (starts(tmp_path, "least"), starts(tmp_path, "most")) == (2, 1)
+
+
+@pytest.mark.slow
+def test_the_runs_of_a_suspended_worker_end_before_they_are_taken_over(clusters, tmp_path):
+    cluster = clusters.start(1, HANDLERS, handlers_on="workers")
+    [most] = start_tasks(cluster.client, tmp_path, "most")
+    process = psutil.Process(int((tmp_path / "most").read_text()))
+
+    os.kill(cluster.workers[0].pid, signal.SIGSTOP)
+    cluster.start_worker()
+
+    cluster.client.wait([most.key], WITHIN_S)
+    assert not process.is_running()
+
+
+@pytest.mark.slow
+def test_a_worker_that_cannot_record_an_outcome_exits_with_an_error(clusters, tmp_path):
+    cluster = clusters.plan(1, HANDLERS, handlers_on="workers")
+    cluster.up()
+    worker = cluster.start_worker(options=("--grace-s", "6"))
+    cluster.until_workers(1)
+    [least] = start_tasks(cluster.client, tmp_path, "least")
+
+    os.kill(cluster.nodes[0]["pid"], signal.SIGSTOP)
+    (tmp_path / "go").touch()
+    until(lambda: starts(tmp_path, "least.end"), "the run ends")
+    worker.terminate()
+
+    assert worker.wait(WITHIN_S) == 1
+    assert f"count as lost: {least.key}" in " ".join((cluster.directory / "worker.log").read_text().split())
 
 
 @pytest.fixture(scope="module")

@@ -63,6 +63,16 @@ def test_as_many_keys_as_tasks_are_drawn_at_once() -> None:
     assert keys.asked == [wire.KEYS_MAX, 10_000 - wire.KEYS_MAX]
 
 
+def test_a_new_client_moves_once_to_the_node_that_it_is_sent_to_and_takes_its_keys() -> None:
+    steps = Conversation(["a:1", "b:1", "c:1"], keys_block=3, clock=lambda: 0.0).draw(4, 5.0)
+    assert next(steps).request.addresses == 3
+    second = steps.send(pb.ReserveResponse(addresses_to_skip=2))
+    assert (second.address, second.request.addresses) == ("c:1", 0)
+    with pytest.raises(StopIteration) as end:
+        steps.send(pb.ReserveResponse(runs=[7, 3, 10, 1]))
+    assert end.value.value == [7, 8, 9, 20]
+
+
 def test_a_try_that_the_deadline_cuts_off_does_not_hide_what_a_node_has_said() -> None:
     now = 0.0
     talk = Conversation(["a:1"], keys_block=1, clock=lambda: now)

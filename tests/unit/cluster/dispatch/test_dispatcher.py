@@ -184,6 +184,16 @@ def test_a_handler_with_large_arguments_leaves_half_of_the_bytes_in_flight_to_th
     assert dispatch() == {"a": 10}
 
 
+def test_tasks_that_wait_for_unwritten_results_start_once_those_are_stored() -> None:
+    node = OneNode()
+    node.submit(A, 5)
+    node.state.unwritten_bytes = 2_000_000
+    assert not only(Deliver, node.queues.own.dispatch(Capacity(100), 0, *node.time))
+    node.state.unwritten_bytes = 0
+    node.queues.turn(*node.time, is_connected=True)
+    assert only(Deliver, node.queues.own.dispatch(Capacity(100), 2_000_000, *node.time))
+
+
 def test_a_handler_with_many_uncached_tenants_does_not_delay_the_rereads_of_another() -> None:
     node = OneNode(cache_bytes=0)
     for number in range(100):
