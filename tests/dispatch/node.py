@@ -10,13 +10,13 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.fresh_results import FreshResults
 from quorate.cluster.node.flow.inbox import Signal
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.node.limits.limits_table import LimitsState
 from quorate.cluster.node.partitions.balance import NOBODY
 from quorate.cluster.node.partitions.node_grants import NodeCondition, NodeGrants
-from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.values.timings import Timings
 from quorate.consensus import operations
 from quorate.executor import Guarantee, Lane, Task

@@ -13,6 +13,7 @@ from typing import Protocol
 from quorate.cluster.node.cancels.cancel_answer import unacknowledged_sessions
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.dispatch.instructions import AssignmentId
+from quorate.cluster.node.flow.fresh_results import FreshResults
 from quorate.cluster.node.handlers.labels import ClusterLabels
 from quorate.cluster.node.interfaces import AnyExecutor, Links, SessionLedger
 from quorate.cluster.node.lifecycle.live_task import Record, State
@@ -27,7 +28,6 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.permits.task_permits import TaskPermits
-from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.values.formats.envelope import GUARANTEE, Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Cause, Reason, Waiting

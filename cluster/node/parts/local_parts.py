@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
+from quorate.cluster.node.flow.fresh_results import FreshResults
 from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.handlers.handlers import NodeHandlers, sources_of
@@ -20,7 +21,6 @@ from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.partitions.partitions_table import PartitionsTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
-from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.alias_repair import AliasRepair
 from quorate.cluster.node.submitting.aliases import AliasTable

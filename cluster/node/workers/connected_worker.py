@@ -16,6 +16,7 @@ from quorate.cluster.node.cancels.cancels_table import CancelsTable
 from quorate.cluster.node.flow.adoption import AdoptedRun
 from quorate.cluster.node.flow.executor_flow import LeaderContact
 from quorate.cluster.node.flow.flow_thread import FlowThread
+from quorate.cluster.node.flow.fresh_results import FreshResults
 from quorate.cluster.node.flow.inbox import FlowInbox, WorkerInbox
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.flow.task_reports import TaskReports
@@ -32,7 +33,6 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
-from quorate.cluster.node.results.fresh_results import FreshResults
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals

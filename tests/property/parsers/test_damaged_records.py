@@ -192,7 +192,7 @@ def test_a_submit_frame_is_read_exactly_or_refused(stream: bytes, piece: int) ->
 )
 def test_a_damaged_submit_response_is_at_worst_a_client_error(code: int, after_ms: int, message: bytes) -> None:
     with suppress(QuorateError):
-        assert isinstance(_parse_response("a:1", Frame(code, after_ms, message)), pb.SubmitResponse)
+        assert isinstance(_parse_response("a:1", pb.SubmitRequest(), Frame(code, after_ms, message)), pb.SubmitResponse)
         assert code == OK
 
 
