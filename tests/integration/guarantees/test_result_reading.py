@@ -14,6 +14,7 @@ from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_addresses
+from quorate.cluster.node.flow.fresh_results import FreshResults
 from quorate.cluster.node.results.result_chunks import ResultChunks
 from quorate.cluster.node.results.result_index import Found, Span
 from quorate.cluster.node.results.saved_index import FILE_NAME
@@ -93,7 +94,7 @@ def test_a_task_that_finishes_during_a_status_call_is_not_said_to_have_returned_
         cleanup.callback(results.stop)
         until(lambda: results.has_read_all(5.0), "the reader has caught up")
         ledger.outcome = finish_just_before
-        context = SimpleNamespace(settings=SimpleNamespace(name="a"), ledger=ledger)
+        context = SimpleNamespace(settings=SimpleNamespace(name="a"), ledger=ledger, fresh_results=FreshResults(60))
         tasks = NodeTasks(context, None, results, None, None, waiters=None, gate=KeyGate())
         _, status = tasks.status([none, late], with_result=True, timeout_s=WITHIN_S)
     assert status.state.value == "done"

@@ -73,10 +73,12 @@ def test_after_a_loss_only_the_unacknowledged_tasks_are_delivered_again(bakery, 
     assert (len(bakery.notes("started", early)), bakery.state_of(early)) == (1, TaskState.DEAD)
 
 
-def test_without_a_quorum_running_tasks_are_stopped_and_a_publish_follows_its_retry_policy(bakery):
-    prefork, threads = bakery.start_worker("-c", "1"), bakery.start_worker("-P", "threads")
-    results = [each.until_ready().send("held_late", "quorum") for each in (prefork, threads)]
-    bakery.noted("started", *results)
+def test_without_a_quorum_only_ordered_tasks_are_stopped_and_a_publish_follows_its_retry_policy(bakery):
+    prefork, threads = bakery.start_worker("-c", "2"), bakery.start_worker("-P", "threads")
+    results = [
+        each.until_ready().send("held_late", "quorum", quorate={"order_key": each.name}) for each in (prefork, threads)
+    ]
+    bakery.noted("started", *results, default := prefork.send("held", "quorum"))
     bakery.local.kill("node1")
     bakery.local.kill("node2")
     ordered = {"quorate": {"order_key": "needs the ledger"}, "timeout": 0.5}
@@ -91,6 +93,7 @@ def test_without_a_quorum_running_tasks_are_stopped_and_a_publish_follows_its_re
         bakery.local.up()
         assert bakery.state_of(patient.result(WITHIN_S)) is TaskState.DONE
     assert outcome(results[0]) == prefork.name
+    assert (bakery.state_of(default), len(bakery.notes("started", default))) == (TaskState.DONE, 1)
     assert len(bakery.notes("repeated")) == 1
 
 
