@@ -50,7 +50,7 @@ WAIT_SLICE_S = 5.0  # the longest that one Wait call blocks, as in the server
 BUSY_PAUSE_S = 0.2  # pause after a node had too many waiting calls to block
 # Submits wait while keys are being reserved, so the block size grows until one block lasts this long.
 BLOCK_SHOULD_LAST_S = 1.0
-SINGLE_TASKS_MAX = 16  # for a submit of at most so many tasks, the node may choose keys that are not consecutive
+SINGLE_TASKS_MAX = 16  # for a submit up to this size, the node may choose keys that are not consecutive
 STARTING_S = 3.0  # how long a starting cluster may refuse connections
 PAUSE = Backoff(0.05, 1.0)
 RESULT_PAUSE_S = 0.05  # a node learns that a task has finished before it has read the result from Kafka

@@ -14,7 +14,7 @@ from confluent_kafka import Consumer, Message
 
 PAUSE_S = 0.9
 FETCH_S = 0.1  # the least time between two pauses
-LONG_FETCH_EVERY = 10  # so many pauses are followed by a `PAUSE_S` of fetching, in case a broker is slow to answer
+LONG_FETCH_EVERY = 10  # every tenth pause is followed by `PAUSE_S` of fetching, in case a broker is slow to answer
 HURRY_S = 3.0
 TRICKLE_MAX = 1000  # records plus kilobytes between two pauses; a larger stream fills its fetches anyway
 

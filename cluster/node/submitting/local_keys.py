@@ -42,12 +42,12 @@ class LocalKeys:
         self._free_for = (0, 0, 0)  # the period, the partition and the partition count
 
     def addresses_to_skip(self, addresses: int) -> int:
-        """Return by how many places a new client should advance in its list of so many addresses."""
+        """Return by how many places a new client should advance in its list, which has `addresses` entries."""
         layout = self._layout() if addresses > 1 else None
         return next(self._clients) % addresses if layout is not None and layout.hosts >= addresses else 0
 
     def take(self, wanted: int, timeout_s: float) -> list[int]:
-        """Return so many ascending keys, or none if the client should get consecutive ones. Raises `Unavailable`."""
+        """Return `wanted` ascending keys, or none if the client should get consecutive ones. Raises `Unavailable`."""
         layout, deadline = self._layout(), time.monotonic() + timeout_s
         if layout is None or not layout.own or not 1 < layout.partitions <= PARTITIONS_MAX:
             return []
