@@ -1,7 +1,7 @@
 """Tells the owner of a partition about the records that this node writes to it.
 
 If this node is the owner, a small write that all replicas have acknowledged goes straight to its index, and the scan
-may pause. Any other write reaches the index only through the owner's scan, which is told not to pause.
+may pause. Any other write reaches the index only through the owner's scan, so it ends the pauses on all nodes.
 """
 
 from __future__ import annotations

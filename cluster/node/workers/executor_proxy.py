@@ -80,7 +80,7 @@ class ExecutorProxy:
 
     Attributes:
         life: The worker's tasks in flight. Set it before any other use.
-        is_leaving: Set this when the worker is waiting to be told that its last outcomes are recorded.
+        is_leaving: Set this when the worker shuts down. `Settled`, which it needs to exit, is then sent immediately.
     """
 
     life: TaskLife
