@@ -29,16 +29,17 @@ from quorate.executor import handler
 
 def note(path, text):
     file = os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
-    os.write(file, text.encode())
+    # A kill can tear a write that spans two pages, so the length of a line divides that of a page.
+    os.write(file, f"{text:31}\\n".encode())
     os.close(file)
 
 @handler(lane="cpu-short")
 def work(seq, path, busy_s):
-    note(path, f"begin {seq} {os.getpid()}\\n")
+    note(path, f"begin {seq} {os.getpid()}")
     end_s = time.monotonic() + busy_s
     while time.monotonic() < end_s:
         pass
-    note(path, f"end {seq} {os.getpid()}\\n")
+    note(path, f"end {seq} {os.getpid()}")
 """
 
 
