@@ -372,7 +372,7 @@ class Scanner:
     def _poll(self) -> None:
         self._is_polling = False
         for number, each in self._owned.items():
-            if not each.is_leaving and each.position < len(self._partitions[number].records):
+            if not each.is_released and each.position < len(self._partitions[number].records):
                 partition, first = self._partitions[number], each.position
                 groups, each.position = partition.read(first, first + self._world.chance.choice((1, 5, 200)), 1 << 20)
                 size = checkpoint_bytes(value for _, value in partition.records[first : each.position])

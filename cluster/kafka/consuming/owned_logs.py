@@ -8,7 +8,7 @@ The scanner passes the current grants to `OwnedLogs.assign`, and opens their par
 open partition is represented by an `OwnedLog`, called `log` below.
 
 Changes are reported as events to the `inbox` of the thread that dispatches tasks. One lock keeps each partition's
-events in order: `Opened`, any number of `Scanned`, possibly `Leaving`, and finally `Closed`.
+events in order: `Opened`, any number of `Scanned` with at most one `Leaving` among them, and finally `Closed`.
 """
 
 from __future__ import annotations
@@ -96,9 +96,9 @@ class OwnedLogs:
                 self._inbox.put(Opened(log.partition, opening.start, opening.end, opening.checkpoint, is_clean))
 
     def deliver(self, log: OwnedLog, scanned: Scanned) -> None:
-        """Pass scanned records on, unless their partition has been closed or is leaving."""
+        """Pass scanned records on, unless their partition has been closed."""
         with self._lock:
-            if self.logs.get(log.id) is log and not log.is_leaving:
+            if self.logs.get(log.id) is log:
                 self._inbox.put(scanned)
 
     def close(self, log: OwnedLog, *, is_truncated: bool = False) -> None:

@@ -154,8 +154,7 @@ class Scan:
             offsets, keys, values = columns_of(records)
             log.position = offsets[-1] + 1
             self.records += len(offsets)
-            # Group the tasks by queue. A partition that is being handed over to another node yields no more tasks.
-            groups = [] if log.is_leaving else group_records(offsets, keys, values)
+            groups = group_records(offsets, keys, values)
             has_others = sum(len(group.offsets) for group in groups) < len(offsets)
             stored_ms, size = records[0].timestamp()[1], checkpoint_bytes(values) if has_others else 0
             self._owned.deliver(log, Scanned(log.partition, groups, log.position, stored_ms, size))

@@ -2,7 +2,7 @@
 
 An assignment ends gracefully with a handover to the next owner. That owner relies on the ledger to learn which tasks it
 must not start. The handover therefore waits until the ledger records each dispatched task as claimed by a node or as
-finished.
+finished. It also waits for the scan to verify the early records, so that the last commit covers the finished ones.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from quorate.cluster.values.log.log_events import Progress
 from quorate.cluster.values.log.records import Source
 
 COMMIT_EVERY_S = 0.2
+VERIFY_S = 3.0  # how long a handover waits for the scan
 CHECKPOINTED_QUEUES_MAX = 2000  # after checkpoints of this many queues, the other partitions wait for the next commit
 
 
@@ -37,24 +38,24 @@ class Commits:
         self._ledger = ledger
         self._node = node
         self._ordering = ordering
-        self._leaving: set[int] = set()
+        self._leaving: dict[int, float] = {}  # by assignment, when its handover began
         self._next_commit_s = 0.0
 
     @property
     def is_handing_over(self) -> bool:
         return bool(self._leaving)
 
-    def begin_handover(self, assignment: int) -> bool:
+    def begin_handover(self, assignment: int, now: float) -> bool:
         """Start no more tasks of an assignment. Return False if it has already ended."""
         if (partition := self._index.partitions.get(assignment)) is None:
             return False
         partition.is_leaving = True
-        self._leaving.add(assignment)
+        self._leaving.setdefault(assignment, now)
         return True
 
     def close(self, assignment: int) -> None:
         """Forget an assignment that has ended, with all of its records."""
-        self._leaving.discard(assignment)
+        self._leaving.pop(assignment, None)
         self._index.close(assignment)
         self._parked.close(assignment)
         self._ordering.close(assignment)
@@ -62,9 +63,11 @@ class Commits:
     def progress(self, now: float) -> list[Progress]:
         """Return the offset commits that are due, including the last one of each partition whose handover is ready."""
         partitions, found = self._index.partitions, []
-        for assignment in list(filter(self._may_hand_over, self._leaving)):
-            self._leaving.remove(assignment)
-            found.append(partitions[assignment].progress(now, is_last=True))
+        for assignment in list(self._leaving):
+            awaits_scan = partitions[assignment].early.awaits_scan and now < self._leaving[assignment] + VERIFY_S
+            if not awaits_scan and self._may_hand_over(assignment):
+                del self._leaving[assignment]
+                found.append(partitions[assignment].progress(now, is_last=True))
         if now >= self._next_commit_s:
             self._next_commit_s = now + COMMIT_EVERY_S
             queues_left = CHECKPOINTED_QUEUES_MAX

@@ -150,8 +150,10 @@ class TaskQueues:
             case Opened():
                 parts.index.open(event, now)
             case Leaving(partition=(_, _, assignment)):
-                if parts.commits.begin_handover(assignment):
+                if parts.commits.begin_handover(assignment, now):
                     parts.instruct(Revoke((Source.INDEX, assignment)))
+                    if parts.index.partitions[assignment].early.awaits_scan:
+                        parts.instruct(ScanNow())
             case Closed(partition=(_, _, assignment)):
                 parts.commits.close(assignment)
                 parts.instruct(Revoke((Source.INDEX, assignment)))
@@ -201,10 +203,11 @@ class TaskQueues:
         return self.own.take_instructions()
 
     def _scanned(self, scanned: Scanned, now: float, wall_ms: int) -> None:
-        if (
-            partition := self._parts.index.partitions.get(scanned.partition.assignment)
-        ) is None or partition.is_leaving:
+        partition = self._parts.index.partitions.get(scanned.partition.assignment)
+        if partition is None or (partition.is_leaving and not partition.early.awaits_scan):
             return
+        if partition.is_leaving:  # its index takes no more records, so the scan only verifies
+            scanned = scanned._replace(position=min(scanned.position, partition.position))
         if (new := partition.early.verify(scanned)) is None:
             partition.is_leaving = True
             self._parts.instruct(Reopen(partition.id))

@@ -6,7 +6,7 @@ an *assignment*. It ends when the node loses the partition, or *hands it over* g
 The reader threads *scan* each owned partition, which means reading it in order up to its end. They send what they find
 as a `LogEvent` to the flow thread. The events of one assignment are:
 
-    Opened, any number of Scanned, Leaving (only in a handover), Closed
+    Opened, any number of Scanned (and in a handover, one Leaving among them), Closed
 
 The node's producers also send `Written`, so that its own records need not wait for the scan.
 
@@ -78,7 +78,7 @@ class Written(NamedTuple):
 
 
 class Leaving(NamedTuple):
-    """The partition is being handed over. Scanning has stopped, and the flow thread owes a final `Progress`."""
+    """The partition is being handed over. The flow thread indexes no more records, and owes a final `Progress`."""
 
     partition: LogPartition
 

@@ -26,6 +26,12 @@ class EarlyRecords:
         self.scanned = self.indexed = position
         self._partition = partition
         self._unverified: dict[int, int] = {}  # the hash of each task, by ascending offset
+        self._has_differed = False
+
+    @property
+    def awaits_scan(self) -> bool:
+        """Whether a further scan can verify records."""
+        return self.indexed > self.scanned and not self._has_differed
 
     def accept(self, rows: Iterable[Row], wall_ms: int) -> Scanned | None:
         """Return those of the written records that continue the index, if any."""
@@ -48,6 +54,7 @@ class EarlyRecords:
         if self.indexed > self.scanned:
             offsets = list(takewhile(scanned.position.__gt__, self._unverified))
             if _hashes(scanned.groups, self.indexed) != {offset: self._unverified.pop(offset) for offset in offsets}:
+                self._has_differed = True
                 return None
             scanned = scanned._replace(groups=_from(scanned.groups, self.indexed), checkpoint_bytes=0)
         self.scanned, self.indexed = scanned.position, max(self.indexed, scanned.position)
