@@ -58,7 +58,8 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
         sessions, self._sessions = self._sessions, []
         for deliveries in sessions:
             deliveries.close()
-        self._connector.stop()
+        if not self._connector.stop(is_urgent=lambda: bool(state.should_terminate)):
+            consumer.controller.exitcode = consumer.controller.exitcode or 1
 
     def _received(self, request: Any, **_: Any) -> None:
         self._sessions[-1].received(request)

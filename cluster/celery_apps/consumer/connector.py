@@ -7,6 +7,7 @@ environment, as a `Client` does. It exits when Celery has closed the door or has
 from __future__ import annotations
 
 import logging
+import math
 import os
 import queue
 import signal
@@ -48,7 +49,7 @@ class Session(logging.Handler):
 
     def __init__(self, celery_pid: int, link: Link, start: links.Start) -> None:
         super().__init__()
-        self.has_ended = False
+        self.has_ended = self.has_lost_outcomes = False
         self._link = link
         self._unsent = queue.SimpleQueue[links.FromConnector]()  # Celery may not read for a long time
         self._is_leaving = threading.Event()
@@ -73,7 +74,7 @@ class Session(logging.Handler):
             self._is_leaving.set()
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.levelno >= logging.CRITICAL:  # Celery will not live to read it
+        if record.levelno >= logging.CRITICAL:  # Celery no longer reads, or will not live to
             print(f"quorate: {self.format(record)}", file=sys.stderr, flush=True)
         elif self._unsent.qsize() < UNREAD_LOGS_MAX:
             self._unsent.put(links.Log(record.levelno, self.format(record)))
@@ -92,9 +93,10 @@ class Session(logging.Handler):
         except Exception as error:
             self._unsent.put(links.Failed(str(error)))
         finally:
-            worker.stop(0.0)
+            worker.stop(math.inf)
             if isinstance(worker.failure, Unrecorded):
-                self._unsent.put(links.Log(logging.ERROR, str(worker.failure)))
+                self.has_lost_outcomes = True
+                _log.critical("%s", worker.failure)
             self.has_ended = True
 
 
@@ -150,7 +152,8 @@ class Connector:
         self._door_closed = threading.Event()
         _spawn("door", partial(self._accept, door))
 
-    def run(self) -> None:
+    def run(self) -> int:
+        """Return the exit status, which is 1 if the outcomes of some tasks could not be recorded."""
         while os.getppid() == self._celery_pid and not self._door_closed.wait(TICK_S):
             self._supervise()
         while not all(each.has_ended for each in self._sessions):
@@ -161,6 +164,7 @@ class Connector:
         for thread in self._stop_reading():
             thread.join(TICK_S)
         self._publisher.flush(LAST_BROADCASTS_S)
+        return int(any(each.has_lost_outcomes for each in self._sessions))
 
     def _supervise(self) -> None:
         for session in self._sessions:
@@ -253,8 +257,7 @@ def main(celery_pid: int, door: int) -> None:
     logging.root.setLevel(logging.INFO)
     door_end = socket.socket(fileno=door)
     door_end.settimeout(None)
-    Connector(celery_pid, door_end).run()
-    os._exit(0)  # its threads may be waiting in gRPC
+    os._exit(Connector(celery_pid, door_end).run())  # its threads may be waiting in gRPC
 
 
 if __name__ == "__main__":

@@ -6,17 +6,22 @@ import os
 import socket
 import subprocess
 import sys
+import time
+from collections.abc import Callable
 from contextlib import closing, suppress
 from functools import cached_property
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.consumer import links
 from quorate.cluster.celery_apps.consumer.links import Link
+from quorate.cluster.clocks import polling
 from quorate.cluster.values.broadcasts import Broadcast
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.timings import RECORDING_S
 
 PROGRAM = "quorate.cluster.celery_apps.consumer.connector"
 EXIT_S = 10.0  # for reporting the last outcomes and closing the session
+EXIT_POLL_S = 0.02
 ANSWER_S = 10.0
 
 _running: list[ConnectorProcess] = []  # more than one only if a test runs several workers in one process
@@ -49,16 +54,23 @@ class ConnectorProcess:
             )
         _running.append(self)
 
-    def stop(self) -> None:
-        """Wait for the connector to finish. It stays longer only for a task that still runs in this process."""
+    def stop(self, is_urgent: Callable[[], bool]) -> bool:
+        """Wait for the connector to finish, and return whether it has recorded all outcomes.
+
+        It may be waiting for Kafka, or for a task that still runs in this process. An urgent stop does not wait for that.
+        """
         if self in _running:
             _running.remove(self)
         with suppress(OSError), self._door, self._its_door:
             self._door.shutdown(socket.SHUT_WR)
-        if self._process is not None:
-            with suppress(subprocess.TimeoutExpired):
-                self._process.wait(EXIT_S)
-            self._outbox.close()
+        if self._process is None:
+            return True
+        urgent_until_s = time.monotonic() + EXIT_S
+        for _ in polling(EXIT_S + RECORDING_S, EXIT_POLL_S):
+            if self._process.poll() is not None or (is_urgent() and time.monotonic() >= urgent_until_s):
+                break
+        self._outbox.close()
+        return self._process.returncode == 0
 
     def open_link(self) -> Link:
         """Return a new link. If the connector has ended, so has the link."""

@@ -97,6 +97,21 @@ def test_without_a_quorum_only_ordered_tasks_are_stopped_and_a_publish_follows_i
     assert len(bakery.notes("repeated")) == 1
 
 
+def test_a_worker_that_cannot_record_an_outcome_exits_with_an_error(clusters):
+    with running(clusters) as bakery:
+        worker = bakery.start_worker("-c", "1").until_ready()
+        bakery.noted("started", result := worker.send("held_late", "frozen"))
+        key = bakery.key_of(result)
+
+        os.kill(bakery.local.nodes[0]["pid"], signal.SIGSTOP)
+        bakery.release("frozen")
+        bakery.noted("ended", result)
+        worker.process.terminate()
+
+        assert worker.process.wait(WITHIN_S) == 1
+        assert f"count as lost: {key}" in worker.log
+
+
 def test_a_worker_needs_a_token_with_the_role_worker(clusters, monkeypatch):
     tokens = {role: f"a-token-with-the-role-{role}" for role in ("read", "submit", "worker", "operate")}
     (clusters.folder / "tokens").write_text("".join(f"{role} {role} {token}\n" for role, token in tokens.items()))
