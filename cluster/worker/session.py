@@ -126,11 +126,12 @@ class WorkerSession:
                 self._unsent += messages
                 self.changed.notify_all()
 
-    def beat(self, status: WorkerStatus | None) -> None:
+    def next_beat(self, status: WorkerStatus | None = None) -> protocol.Beat:
+        """Return a request for a renewal, which the caller sends now."""
         with self.changed:
             number = self._beats[-1][0] + 1 if self._beats else 1
             self._beats.append((number, time.monotonic()))
-            self.send(protocol.Beat(number, status))
+            return protocol.Beat(number, status)
 
     def wait_s(self) -> float | None:
         """Return how long the sender may sleep before it calls `take_messages`, or None for as long as it likes."""
@@ -159,7 +160,9 @@ class WorkerSession:
     def welcomed(self, welcome: protocol.Welcome, hello_s: float) -> None:
         """Start to work for a new host. `hello_s` is when the `Hello` was sent."""
         with self.changed:
-            self.number, self.lease_s, self._leased_until_s = welcome.session, welcome.lease_s, -math.inf
+            if welcome.session != self.number:
+                self._leased_until_s = -math.inf
+            self.number, self.lease_s = welcome.session, welcome.lease_s
             self._renew(hello_s)
             if orphans := self.runs.adopted(welcome.adopted):
                 self._stop(orphans, KILL_AFTER_S)
@@ -174,7 +177,7 @@ class WorkerSession:
             self.changed.notify_all()
 
     def receive(self, message: ToWorker) -> None:
-        """Carry out a message that follows the `Welcome`."""
+        """Carry out a `Lease`, or any message that follows the `Welcome`."""
         with suppress(ExecutorStopped):  # it has returned or interrupted all its tasks
             if isinstance(message, protocol.Question):
                 self.send(self._answer(message))  # without the lock, for which the executor's thread may be waiting

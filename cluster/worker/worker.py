@@ -173,8 +173,7 @@ class Worker:
             self._beat_now.clear()
             if not session.is_closing:
                 self._examine_executor()
-            if session.is_attached:
-                session.beat(self._status())
+            self._beat()
             patience_s = PATIENCE * session.lease_s if session.has_lease else ATTACH_S
             connection, overdue_s = self._connection, time.monotonic() - patience_s
             if connection and max(connection.opened_s, connection.progressed_s, session.renewed_s) < overdue_s:
@@ -182,6 +181,16 @@ class Worker:
             is_starting = self._problem == STARTING or not session.number
             beat_s = STARTING_BEAT_S if is_starting else session.lease_s / BEATS_PER_LEASE
             self._beat_now.wait(min(beat_s, session.watch_lease()))
+
+    def _beat(self) -> None:
+        """Ask for a renewal. A host that confirms parts of a long greeting renews the lease meanwhile too."""
+        session = self._session
+        if session.is_attached:
+            session.send(session.next_beat(self._status()))
+        elif (connection := self._connection) is not None and connection.progressed_s:
+            with self._changed:
+                connection.unsent.put([session.next_beat()])
+                self._changed.notify_all()
 
     def _examine_executor(self) -> None:
         if self._executor.failure is not None:
@@ -219,9 +228,8 @@ class Worker:
             held, manifest = session.runs.held(), self._manifest
             version = metadata.version("quorate")
             identity = protocol.PROTOCOL, self._name, version, self._secret, self._epoch
-            hello = protocol.Hello(
-                *identity, manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted], protocol.REVISION
-            )
+            state = manifest.digest, len(held), self._is_stopping, [*session.runs.interrupted]
+            hello = protocol.Hello(*identity, *state, protocol.REVISION, session.number)
             connection = self._connection = _Connection(self._nodes.current, manifest, time.monotonic())
             connection.unsent.put([hello, *held])
             connection.call = work(self._frames(connection), metadata=self._access.headers())

@@ -66,6 +66,7 @@ class Guest:
         cut_until_s: It reaches no node until then.
         answer_delay_s: How much longer than usual the messages of its hosts take.
         loses_welcome: Whether the connection breaks instead of delivering the next `Welcome`.
+        tickets_due_s: Until then, a new connection carries beats, but no tickets.
     """
 
     is_guest, is_voter, is_drained, has_handlers = True, False, False, True
@@ -75,7 +76,7 @@ class Guest:
         self._world, self.name, self.is_special = world, name, is_special
         self.is_alive, self.paused_until_s = True, 0.0
         self.is_stopping = self.loses_welcome = False
-        self.cut_until_s = self.answer_delay_s = 0.0
+        self.cut_until_s = self.answer_delay_s = self.tickets_due_s = 0.0
         self.records: dict[int, Record] = {}
         self.claims: dict[int, int] = {}
         self.link: Link | None = None
@@ -164,15 +165,13 @@ class Guest:
             link.lose_one_end()
         held = self.state.runs.held()
         identity = protocol.PROTOCOL, self.name, "simulated", self._secret, self._epoch
-        interrupted = [*self.state.runs.interrupted]
-        link.up.send(
-            [
-                protocol.Hello(
-                    *identity, self._manifest.digest, len(held), self.is_stopping, interrupted, self.revision
-                ),
-                *held,
-            ]
-        )
+        state = self._manifest.digest, len(held), self.is_stopping, [*self.state.runs.interrupted]
+        hello = protocol.Hello(*identity, *state, self.revision, self.session)
+        if held and self.revision and world.now < self.tickets_due_s:
+            link.up.send([hello])
+            world.at(self.tickets_due_s, partial(link.up.send, held), self)
+        else:
+            link.up.send([hello, *held])
 
     def _detach(self, link: Link) -> None:
         world = self._world
@@ -213,6 +212,7 @@ class Guest:
                     self.state.send(protocol.Leaving())
                 self._beat_in(0.0)
             case _:
+                world.invariants.checks["lease renewed before the welcome"] += not self.state.is_attached
                 self.state.receive(message)
         self.send_soon()
 
@@ -248,7 +248,9 @@ class Guest:
             return
         state, link = self.state, self.link
         if state.is_attached:
-            state.beat(None)
+            state.send(state.next_beat())
+        elif link is not None and self.revision and self._world.now < self.tickets_due_s:
+            link.up.send([state.next_beat()])
         patience_s = worker.PATIENCE * state.lease_s if state.has_lease else worker.ATTACH_S
         if link is not None and self._world.now > max(link.opened_s, state.renewed_s) + patience_s:
             self._world.invariants.checks["host given up"] += 1

@@ -73,6 +73,11 @@ class GuestChanges:
         guest.loses_welcome = True
         self.break_link(guest)
 
+    def slow_tickets(self, guest: Guest) -> None:
+        """Let a guest move, and take a while to send its tickets."""
+        guest.tickets_due_s = max(guest.tickets_due_s, self._absent_until_s())
+        self.break_link(guest)
+
     def _absence_s(self) -> float:
         return self._world.chance.choice(self._world.scenario.guest_absences_s)
 

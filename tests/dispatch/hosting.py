@@ -116,7 +116,6 @@ class _Call(Connection):
         super().__init__()
         self._world, self._workers, self.link = world, hosting.workers, link
         self._greeting: list[Any] = []
-        self._greeted_s = 0.0
         self._worker: ConnectedWorker | None = None
         link.up.receive, link.up.ended = self._receive, partial(self._end, "the connection was lost")
 
@@ -141,7 +140,8 @@ class _Call(Connection):
             self._worker.receive(message)
 
     def _greet(self, message: protocol.FromWorker) -> None:
-        self._greeted_s = self._greeted_s or self._world.now
+        if isinstance(message, protocol.Beat):
+            return self._workers.renew_attaching(self._greeting[0], message, self)
         self._greeting.append(message)
         hello, *rest = self._greeting
         if len(rest) < hello.held or self.why_closed:
@@ -154,7 +154,7 @@ class _Call(Connection):
 
         def attach() -> None:
             try:
-                self._worker = self._workers.attach(hello, self._greeted_s, manifest, rest[: hello.held], self)
+                self._worker = self._workers.attach(hello, manifest, rest[: hello.held], self)
             except Unavailable as error:
                 self.close(str(error))
             self._workers.wake()

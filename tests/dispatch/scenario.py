@@ -24,7 +24,7 @@ OUTAGE_S = 2.0
 FAULTS = ("crash", "cut", "pause")  # of one node
 ONE_WAY_CUTS = ("mute", "deafen")
 RECOVERIES = ("restore", "roll_back", "roll_back_unnoticed", "roll_back_a_quorum")
-LINK_FAULTS = ("move", "break_link", "stall_link", "lose_welcome")  # of the connection between a guest and its host
+LINK_FAULTS = ("move", "break_link", "stall_link", "lose_welcome", "slow_tickets")  # between a guest and its host
 GUEST_FAULTS = ("crash_guest", "pause_guest", "cut_guest", "slow_answers")
 CLUSTER_FAULTS = ("crash_all", "crash_leader", "crash_broker")
 

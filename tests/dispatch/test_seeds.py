@@ -30,7 +30,7 @@ pytestmark = [pytest.mark.timeout(900), pytest.mark.slow]
 
 CASES = (
     *("handover", "rescan", "rescan from checkpoint", "late commit", "reread", "borrowed", "copied_forward"),
-    *("indexed_early", "partition reopened"),
+    *("indexed_early", "partition reopened", "lease renewed before the welcome"),
     *("retried", "recovered", "parked", "parked_renamed", "parked_cancelled"),
     *("batches", "checked", "died", "dead", "cancelled", "expired", "doubted", "suspect", "dead task retried"),
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),

@@ -67,10 +67,10 @@ class Host(NamedTuple):
 
 
 class Attachment(NamedTuple):
-    """A worker that the ledger has accepted. `greeted_s` is when its `Hello` arrived."""
+    """A worker that the ledger has accepted. `asked_s` is when that was proposed, from which its lease counts."""
 
     hello: protocol.Hello
-    greeted_s: float
+    asked_s: float
     registration: Registration
     manifest: Manifest
     ledger: GuestLedger
@@ -160,7 +160,7 @@ class ConnectedWorker:
         self.executor.send(protocol.Welcome(node.settings.name, *session, adopted, protocol.REVISION))
 
     def start(self) -> None:
-        self._ledger.leased_until_s = self._attachment.greeted_s + self._host.context.timings.lease_s
+        self._ledger.leased_until_s = self._attachment.asked_s + self._host.context.timings.lease_s
         if self._attachment.hello.is_leaving:
             self._leave()
         self._limits.apply(self.executor, self._host.context.limits.table.state)

@@ -36,7 +36,7 @@ from quorate.cluster.node.workers.spreading import SPREAD_EVERY_S, surplus
 from quorate.cluster.node.workers.worker_load import WorkerTotals
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.workers.manifest import Manifest
-from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, Held, Hello
+from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, Beat, Held, Hello, Lease
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError
 from quorate.consensus.guest_ledger import GuestLedger
@@ -45,6 +45,8 @@ from quorate.executor import Guarantee, Label
 COMMAND_S = 5.0
 LAST_MARKS_S = 1.0  # how long a stopping node waits to record the outcomes that it has, which the next host could too
 STOPPING = "the node is stopping"
+
+Renewal = tuple[workers_table.Registration, Callable[[], None]]  # with the call that tells the worker
 
 _log = logging.getLogger(__name__)
 
@@ -124,15 +126,19 @@ class HostedWorkers:
             raise Unavailable("the node cannot reach a quorum")
         return host
 
-    def attach(
-        self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held], to: Connection
-    ) -> ConnectedWorker:
+    def renew_attaching(self, hello: Hello, beat: Beat, to: Connection) -> None:
+        """Renew the lease of a worker that is still sending its tickets. Its previous host is not fenced yet."""
+        registration = self.catalog.table.workers.get(_identity(hello))
+        if registration is not None and registration.session == hello.session:
+            self._renew([(registration, partial(to.put, [Lease(beat.number)]))])
+
+    def attach(self, hello: Hello, manifest: Manifest, held: Sequence[Held], to: Connection) -> ConnectedWorker:
         """Start to run tasks on a worker. Raises `Unavailable`, and `HandlerError` to reject the worker."""
         host = self.require_open()
         for handler in manifest.handlers.values():
             handler.promises(default=Guarantee(self._context.settings.guarantee))
         try:
-            attachment = self._attach_in_ledger(hello, greeted_s, manifest, held)
+            attachment = self._attach_in_ledger(hello, manifest, held)
         except ConsensusError as error:
             raise Unavailable(f"the worker could not be attached: {error}") from error
         self._context.others.refresh_workers()
@@ -149,12 +155,12 @@ class HostedWorkers:
         _log.info("worker_attached worker=%s session=%d handlers=%d tasks=%d", *values)
         return worker
 
-    def _attach_in_ledger(self, hello: Hello, greeted_s: float, manifest: Manifest, held: Sequence[Held]) -> Attachment:
+    def _attach_in_ledger(self, hello: Hello, manifest: Manifest, held: Sequence[Held]) -> Attachment:
         ledger, table = self._context.ledger, self.catalog.table
         if (stored := table.manifests.get(manifest.digest)) is None or not stored.is_complete:
             for command in workers_table.declare(manifest.digest, manifest.names_digest, manifest.data):
                 ledger.command(command, timeout_s=COMMAND_S)
-        identity = hashlib.sha256(hello.secret).digest()[:16]
+        identity, asked_s = _identity(hello), time.monotonic()
         command = workers_table.attach(identity, hello.epoch, hello.name, manifest.digest, secrets.token_bytes(32))
         session = ledger.command(command, timeout_s=COMMAND_S)
         registration = table.workers.get(identity)
@@ -168,7 +174,7 @@ class HostedWorkers:
         runs, to_release = plan_adoption(shown, session, ledger)
         for start in range(0, len(to_release), CALL_KEYS_MAX):
             guest.release(to_release[start : start + CALL_KEYS_MAX], timeout_s=COMMAND_S)
-        return Attachment(hello, greeted_s, registration, manifest, guest, runs)
+        return Attachment(hello, asked_s, registration, manifest, guest, runs)
 
     # The thread `workers`.
 
@@ -185,7 +191,8 @@ class HostedWorkers:
             worker.follow_cluster()
         if now >= self._renew_at:
             self._renew_at = now + self._context.timings.lease_s / BEATS_PER_LEASE
-            self._renew()
+            beats = ((worker, beat) for worker in self.connected if (beat := worker.take_beat()) is not None)
+            self._renew([(worker.registration, partial(worker.renewed, *beat)) for worker, beat in beats])
         if now >= self._spread_at and self._spread():
             self._spread_at = now + SPREAD_EVERY_S
         return self._renew_at - now
@@ -207,13 +214,11 @@ class HostedWorkers:
         for worker in workers:
             worker.flow.is_drained = bool(disabled) and self.catalog.source_name(worker.manifest) in disabled
 
-    def _renew(self) -> None:
-        beats = [(worker, beat) for worker in self.connected if (beat := worker.take_beat()) is not None]
-        if beats:
-            command = workers_table.renew([worker.registration[:2] for worker, _ in beats])
-            self._context.ledger.command_future(command, timeout_s=COMMAND_S).add_done_callback(
-                partial(_renewed, beats)
-            )
+    def _renew(self, renewals: Sequence[Renewal]) -> None:
+        if renewals:
+            command = workers_table.renew([registration[:2] for registration, _ in renewals])
+            answer = self._context.ledger.command_future(command, timeout_s=COMMAND_S)
+            answer.add_done_callback(partial(_renewed, renewals))
 
     def _end_finished(self) -> None:
         workers = self.connected  # read first, so that the ledger knows each of their sessions
@@ -264,9 +269,13 @@ _COUNTS: Mapping[str, Callable[[ConnectedWorker], Mapping[str, int]]] = {
 }
 
 
-def _renewed(beats: Sequence[tuple[ConnectedWorker, tuple[int, float]]], answer: Future[Any]) -> None:
+def _identity(hello: Hello) -> bytes:
+    return hashlib.sha256(hello.secret).digest()[:16]
+
+
+def _renewed(renewals: Sequence[Renewal], answer: Future[Any]) -> None:
     """Pass on the renewals that the ledger has confirmed. After a failure, the next beats are renewed instead."""
     if not answer.cancelled() and answer.exception() is None:
-        for (worker, beat), is_renewed in zip(beats, answer.result(), strict=True):
+        for (_, confirm), is_renewed in zip(renewals, answer.result(), strict=True):
             if is_renewed:
-                worker.renewed(*beat)
+                confirm()

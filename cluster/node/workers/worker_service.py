@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TypeVar
@@ -123,7 +122,7 @@ class _Call:
         timer.daemon = True
         timer.start()
         try:
-            hello, greeted_s = self._next(Hello), time.monotonic()
+            hello = _expected(Hello, next(self._messages, None))
             if hello.protocol != protocol.PROTOCOL:
                 raise Unavailable(f"the node is older than the worker, which has version {hello.version}: upgrade it")
             if not (0 < len(hello.name) <= NAME_CHARACTERS_MAX and hello.name.isprintable()):
@@ -132,7 +131,7 @@ class _Call:
             if hello.revision:
                 self._connection.use_window()
             held = self._held(hello)
-            return self._workers.attach(hello, greeted_s, self._manifest(hello), held, self._connection)
+            return self._workers.attach(hello, self._manifest(hello), held, self._connection)
         finally:
             timer.cancel()
 
@@ -140,7 +139,7 @@ class _Call:
         held: list[Held] = []
         size = 0
         while len(held) < hello.held:
-            held.append(self._next(Held))
+            held.append(self._next(hello, Held))
             if (size := size + len(held[-1].ticket)) > HELD_BYTES_MAX or len(held) > HELD_MAX:
                 raise _Rejected("the worker has more tasks than any node would give it")
         return held
@@ -148,12 +147,18 @@ class _Call:
     def _manifest(self, hello: Hello) -> Manifest:
         if (manifest := self._workers.catalog.manifest(hello.digest)) is None:
             self._connection.put([protocol.NeedManifest()])
-            manifest = decode_manifest(self._next(protocol.Declarations).manifest)
+            manifest = decode_manifest(self._next(hello, protocol.Declarations).manifest)
         return manifest
 
-    def _next(self, expected: type[Message]) -> Message:
-        if (message := next(self._messages, None)) is None:
-            raise Unavailable("the worker has ended the connection")
-        if not isinstance(message, expected):
-            raise _Rejected(f"the worker has sent {type(message).__name__} instead of {expected.__name__}")
-        return message
+    def _next(self, hello: Hello, expected: type[Message]) -> Message:
+        while isinstance(message := next(self._messages, None), protocol.Beat):
+            self._workers.renew_attaching(hello, message, self._connection)
+        return _expected(expected, message)
+
+
+def _expected(expected: type[Message], message: FromWorker | None) -> Message:
+    if message is None:
+        raise Unavailable("the worker has ended the connection")
+    if not isinstance(message, expected):
+        raise _Rejected(f"the worker has sent {type(message).__name__} instead of {expected.__name__}")
+    return message

@@ -3,6 +3,7 @@
 A connection is one streaming gRPC call, and each gRPC message is a *frame*: a msgpack array of these messages.
 
     worker -> host   Hello, and a Held for each run that it has
+    meanwhile        Beat, which Lease answers, once the host has confirmed a part of these
     host -> worker   NeedManifest, which Declarations answers, if the cluster does not have the worker's manifest
     host -> worker   Welcome
     from then on     Run and the other commands, Report of outcomes and room, and Beat, which Lease answers
@@ -137,6 +138,7 @@ class Hello(_Message, frozen=True):
         interrupted: The keys of the latest runs that had started when a host stopped them.
         revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move` and
             `Run.arguments_at`.
+        session: The session of its latest `Welcome`. Only that one is renewed before the next `Welcome`.
     """
 
     protocol: int
@@ -149,6 +151,7 @@ class Hello(_Message, frozen=True):
     is_leaving: bool
     interrupted: Annotated[list[int], Meta(max_length=INTERRUPTED_MAX)] = []
     revision: int = 0
+    session: int = 0
 
 
 class Held(_Message, frozen=True):
@@ -216,7 +219,7 @@ class NeedManifest(_Message, frozen=True):
 
 
 class Welcome(_Message, frozen=True):
-    """The worker has this session until `lease_s` after its `Hello`. It drops the runs that are not `adopted`."""
+    """The worker has this session for at least `lease_s` from its `Hello`. It drops the runs that are not `adopted`."""
 
     host: str
     session: int

@@ -53,7 +53,7 @@ def one_per_worker(folder):
 
 
 @handler
-async def waits(folder):
+async def waits(folder, data=b""):
     note(folder, "waits")
     while not Path(folder, "go").exists():
         await asyncio.sleep(0.05)

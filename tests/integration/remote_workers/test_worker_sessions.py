@@ -6,7 +6,9 @@ import signal
 import psutil
 import pytest
 
+from quorate.cluster.chaos.injection.proxy import Proxy, Rule
 from quorate.cluster.local.cluster_file import is_running, read_state
+from quorate.cluster.local.free_ports import free_addresses
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.task import TaskState
 from tests.waiting import WITHIN_S, until
@@ -83,6 +85,30 @@ def test_outcomes_that_a_frozen_host_has_missed_reach_the_next_one(clusters, tmp
 
     assert [handle.result(WITHIN_S) for handle in handles] == list(LONG)
     assert [starts(tmp_path, name) for name in LONG] == [1] * len(LONG)
+
+
+@pytest.mark.slow
+def test_the_lease_is_renewed_while_a_worker_reconnects_over_a_slow_link(clusters, tmp_path):
+    # Given a worker with runs that need the lease, and with 24 MB of other tasks
+    cluster, [address] = clusters.plan(1, HANDLERS, handlers_on="workers"), free_addresses(1)
+    cluster.up()
+    with Proxy({address: cluster.addresses}, source=lambda _: "worker") as proxy:
+        cluster.start_worker(options=("--api", address))
+        cluster.until_workers(1)
+        handles = start_tasks(cluster.client, tmp_path, "exactly", "limited")
+        handles += (cluster.client.submit("waits", str(tmp_path), os.urandom(400_000)) for _ in range(60))
+        until(lambda: starts(tmp_path, "waits") == 60, "the large tasks start")
+        [before] = cluster.client.workers()
+
+        # When it takes longer than a lease to show them to the node again
+        proxy.set_rules({("worker", address): Rule(bandwidth_bytes_s=2_000_000)})
+        proxy.reset("worker", address)
+        until(lambda: any(one.since_ms > before.since_ms for one in cluster.client.workers()), "it attaches again")
+
+        # Then no task was interrupted
+        (tmp_path / "go").touch()
+        assert [handle.result(WITHIN_S) for handle in handles[:3]] == ["exactly", "limited", None]
+        assert [starts(tmp_path, name) for name in ("exactly", "limited", "waits")] == [1, 1, 60]
 
 
 @pytest.mark.slow
