@@ -42,6 +42,12 @@ def _moving_under_a_limit(seed: int) -> Scenario:
     return on_one_guest(seed, *tasks, changes=[Change(1.5, "move")], handlers={PLAIN: {"limits": [BANK]}})
 
 
+def _outliving_its_session_under_a_limit(seed: int) -> Scenario:
+    tasks = Submit(PLAIN, 0.5, run_s=15.0), Submit(PLAIN, 1.0, run_s=1.0)
+    faults = {"changes": [Change(1.5, "pause_guest")], "guest_absences_s": [14.0]}
+    return on_one_guest(seed, *tasks, handlers={PLAIN: {"limits": [BANK]}}, **faults)
+
+
 def _reading_its_lease_late(seed: int) -> Scenario:
     """Return guests of which one is paused with a renewal on its way, and is cut off as soon as it has read that."""
     paused_s = 2.0 + seed % 10 / 10
@@ -148,6 +154,9 @@ GUEST_MUTANTS = {
     ),
     "permits-are-not-taken-over": Mutant(
         (TaskPermits, "adopt", lambda *_: None), "limit exceeded", _moving_under_a_limit
+    ),
+    "an-adopted-task-runs-again-without-a-permit": Mutant(
+        (TaskPermits, "defer", lambda *_: None), "limit exceeded", _outliving_its_session_under_a_limit
     ),
     "a-lease-counts-from-its-answer": Mutant(
         (WorkerSession, "_renew", lambda self, _: _renew(self, session.time.monotonic())),

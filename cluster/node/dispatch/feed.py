@@ -257,14 +257,13 @@ class WorkerFeed(Feed):
         return [queue for queue in queues if self._has_tasks(queue) and not self.filling.reason(queue)]
 
     def adopt(
-        self, queue: QueueId, key: bytes, value: bytes, now: float, wall_ms: int, *, is_running: bool
+        self, queue: QueueId, key: bytes, value: bytes, now: float, wall_ms: int, *, has_permit: bool
     ) -> RawRecords:
         """Count a task as delivered, although the worker's previous node has done that. Return its record."""
         self.permitting.follow_session(now, wall_ms)
         record = RawRecords(self.incoming.adopt(queue), [key], [value], [0], must_claim=True)
         self.in_flight.add(queue, 1)
-        if is_running:
-            self.limiting.adopt(record)
+        self.limiting.adopt(record, has_permit=has_permit)
         return record
 
     def turn(self, now: float, wall_ms: int) -> list[Instruction]:

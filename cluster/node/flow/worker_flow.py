@@ -169,7 +169,7 @@ class WorkerFlow(ExecutorFlow):
         for ticket, is_recovered, is_stopped, has_ended in adopted:
             has_permit = not has_ended and ticket.session == self._context.ledger.session
             key = encode_key(ticket.key)
-            records = self.feed.adopt(ticket.queue, key, ticket.value, now, wall_ms, is_running=has_permit)
+            records = self.feed.adopt(ticket.queue, key, ticket.value, now, wall_ms, has_permit=has_permit)
             [arrival] = tasks.classifier.events(records, {})
             assert isinstance(arrival, RecordsArrived), "the record was decoded before it got its ticket"
             claim = {"attempt": ticket.attempt, "session": ticket.session}

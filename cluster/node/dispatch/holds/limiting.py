@@ -184,11 +184,14 @@ class Limiting(Hold):
         self._waiters.poll(now, wall_ms)
         self._waiters.serve(start, self._available.has_tasks)
 
-    def adopt(self, record: RawRecords) -> None:
-        """Let a task that a worker's previous host has started keep its permit."""
+    def adopt(self, record: RawRecords, *, has_permit: bool) -> None:
+        """Let a task that a worker's previous host has started keep its permit, or need a new one to run again."""
         if needs := self._needs(record.origin.queue):
             [key], cost = keys_or_zeros(record.keys), _cost(envelope_or_none(record.values[0]))
-            self._node.permits.adopt(record.origin, record.offsets[0], key, cost, needs)
+            if has_permit:
+                self._node.permits.adopt(record.origin, record.offsets[0], key, cost, needs)
+            else:
+                self._node.permits.defer(record.origin, record.offsets[0], key)
 
     def needed_no_permit(self, queue: QueueId) -> None:
         """End the queue's ready waiter, because the records that were taken for it needed no permit."""
