@@ -2,6 +2,8 @@
 
 import threading
 from contextlib import ExitStack
+from itertools import chain, repeat
+from types import SimpleNamespace
 
 from quorate.cluster.kafka.writing import shared_writes
 from quorate.cluster.kafka.writing.shared_writes import SharedWrites
@@ -29,10 +31,14 @@ def test_a_submit_is_written_although_the_crowd_does_not_return():
     assert len(sent) == 1
 
 
-def test_a_returning_crowd_shares_one_write():
+def test_a_crowd_shares_one_write_even_if_it_returns_more_slowly_than_the_last_write_took(monkeypatch):
+    monkeypatch.setattr(shared_writes, "WAIT_MAX_S", 60.0)
+    monkeypatch.setattr(shared_writes, "CROWD_S", 600.0)
+    # The write takes a minute, and the crowd returns two minutes after its answer.
+    times_s = chain([0.0, 60.0], repeat(180.0))
+    monkeypatch.setattr(shared_writes, "time", SimpleNamespace(monotonic=times_s.__next__))
     sent, answers = [], {name: [] for name in (b"a", b"b", b"c")}
     shared = after_a_write_among(3, sent)
-    shared._wait_until_s += 60
     calls = [("tasks", [(name, b"0"), (name, b"1")], own.extend) for name, own in answers.items()]
     threads = [threading.Thread(target=shared.send, args=call) for call in calls]
     for thread in threads:
