@@ -8,6 +8,9 @@ The cost is the CPU time of everything but the client, for the tasks of `bench.s
 from __future__ import annotations
 
 import argparse
+import time
+
+import psutil
 
 from bench.harness.comparison import Comparison, Figures
 from bench.harness.deployments import MACHINES, Broker, Deployment, System, Worker
@@ -16,7 +19,12 @@ from bench.steady import at_rate
 from bench.workloads import comparison_client as client
 
 RATE = 50
-WARM_UP_RATE, WARM_UP_S = 200, 10.0  # the cost of a new Kafka broker falls until its JIT compiler has caught up
+WARM_UP_RATE, WARM_UP_S = 200, 10.0
+COMPILING_S = 300.0  # a new Kafka broker needs this long under load until its JIT compiler has caught up
+JVM_OPTIONS = (  # those of Kafka's start scripts
+    *("-Xms1g", "-Xmx1g", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35"),
+    *("-XX:+ExplicitGCInvokesConcurrent", "-XX:MaxInlineLevel=15"),
+)
 ROUND_TRIPS, SINGLE_SUBMITS, BULK_TASKS = 200, 1_000, 20_000
 QUICK_SHARE = 0.15
 ACKS_LATE = {"task_acks_late": True}  # at-least-once, as Quorate's handlers are by default
@@ -47,6 +55,10 @@ def measure(row: str, system: Deployment, options: argparse.Namespace) -> Figure
         system.run(client.steadily, rate, seconds, files / "first")
 
     load(WARM_UP_RATE, share * WARM_UP_S)
+    if SYSTEMS[row].broker is Broker.QUORATE and not options.quick:
+        started_s = min(psutil.Process(pid).create_time() for pid in system.pids["brokers"])
+        while time.time() < started_s + COMPILING_S:
+            load(WARM_UP_RATE, WARM_UP_S)
     found = at_rate(RATE, load, files, system.pids, share)
     found["result_p50_ms"] = system.run(client.round_trip_ms, round(share * ROUND_TRIPS), files / "trips")
     found["one_by_one_per_s"] = system.run(client.one_by_one_per_s, round(share * SINGLE_SUBMITS), files / "singles")
@@ -65,6 +77,7 @@ COMPARISON = Comparison(
     targets=TARGETS,
     ratios=("cpu_ms",),
     baseline="rabbitmq",
+    jvm_options=JVM_OPTIONS,
 )
 
 if __name__ == "__main__":

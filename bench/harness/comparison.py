@@ -8,7 +8,7 @@ import shutil
 import signal
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -31,6 +31,7 @@ class Comparison:
         units: The unit of each field.
         targets: Upper bounds, by the name of the figure: its row and its field.
         ratios: The fields that Quorate's rows also report relative to the row `baseline`.
+        jvm_options: For the Kafka brokers, instead of those of a development broker.
     """
 
     name: str
@@ -41,6 +42,7 @@ class Comparison:
     targets: Mapping[str, float]
     ratios: tuple[str, ...] = ()
     baseline: str = ""
+    jvm_options: Sequence[str] | None = None
 
     def parser(self, description: str | None) -> argparse.ArgumentParser:
         parser = bench_options(description)
@@ -78,7 +80,7 @@ class Comparison:
             ):
                 continue
             try:
-                with running_broker(broker, directory / "brokers" / broker.name) as new_queues:
+                with running_broker(broker, directory / "brokers" / broker.name, self.jvm_options) as new_queues:
                     for row in rows:
                         print(f"measuring {row}", file=sys.stderr)
                         try:

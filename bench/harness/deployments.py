@@ -136,7 +136,7 @@ NewQueues = Callable[[ExitStack, Path], Queues]  # starts a row's own servers in
 
 
 @contextmanager
-def running_broker(broker: Broker, directory: Path) -> Iterator[NewQueues]:
+def running_broker(broker: Broker, directory: Path, jvm_options: Sequence[str] | None) -> Iterator[NewQueues]:
     """Run the servers that all rows with this broker share, because they start slowly. Raises `PeerMissing`."""
     if broker is Broker.REDIS:
         yield on_redis
@@ -144,7 +144,7 @@ def running_broker(broker: Broker, directory: Path) -> Iterator[NewQueues]:
         with running_rabbitmq(directory) as rabbitmq:
             yield lambda _, row: Queues(rabbitmq.urls, lambda _: rabbitmq.messages(_queue_prefix(row)) == 0)
     else:
-        kafka = Brokers(directory, REPLICAS, (), HOST)
+        kafka = Brokers(directory, REPLICAS, (), HOST, jvm_options=jvm_options)
         try:
             kafka.start()
             yield lambda stack, row: on_voters(stack, row, kafka.bootstrap)

@@ -33,10 +33,24 @@ UNREPLICATED_S = 0.5  # how long a broker runs alone before it is killed; shorte
 class Brokers:
     """The brokers of a run. Each has the listeners `listener_names`, advertised at `advertised_host`."""
 
-    def __init__(self, folder: Path, count: int, listener_names: Sequence[str], advertised_host: str) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        count: int,
+        listener_names: Sequence[str],
+        advertised_host: str,
+        *,
+        jvm_options: Sequence[str] | None = None,
+    ) -> None:
         listeners = dict.fromkeys(listener_names, "PLAINTEXT")
         properties = MULTI_BROKER_PROPERTIES if count > 1 else {}
-        new = partial(DevBroker, listeners=listeners, listeners_dialled_at=advertised_host, properties=properties)
+        new = partial(
+            DevBroker,
+            listeners=listeners,
+            listeners_dialled_at=advertised_host,
+            properties=properties,
+            jvm_options=jvm_options,
+        )
         self._first = new(folder / "broker")
         self._others = [new(folder / f"broker{number}", joins=self._first) for number in range(2, count + 1)]
         self._all = [self._first, *self._others]

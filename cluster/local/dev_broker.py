@@ -14,7 +14,7 @@ import socket
 import subprocess
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -90,6 +90,7 @@ class DevBroker:
         properties: Additional `server.properties` entries, which override the defaults.
         joins: The running first broker of a cluster that this broker should join.
         version: Kafka version, 3.7 or later.
+        jvm_options: Options for the JVM. By default, they favor a quick start over speed.
     """
 
     def __init__(
@@ -103,6 +104,7 @@ class DevBroker:
         properties: Mapping[str, str] | None = None,
         joins: DevBroker | None = None,
         version: str = KAFKA_VERSION,
+        jvm_options: Sequence[str] | None = None,
     ) -> None:
         self._dir = Path(data_dir).absolute()
         self._heap_mb = heap_mb
@@ -115,6 +117,7 @@ class DevBroker:
         self._properties = dict(properties or {})
         self._first_broker = joins
         self._version = version
+        self._jvm_options = _JVM_OPTIONS if jvm_options is None else jvm_options
         self._ports = {name: free_ports(1)[0] for name in self._protocols}
         self._advertised_host = listeners_dialled_at
 
@@ -291,7 +294,7 @@ class DevBroker:
     def _launch(self, java: Path, classpath: str, settings: Path) -> None:
         """Start the JVM, and record its process and ports in `broker.json`."""
         logger = "-Dorg.slf4j.simpleLogger."
-        command = [str(java), f"-Xmx{self._heap_mb}m", *_JVM_OPTIONS]
+        command = [str(java), f"-Xmx{self._heap_mb}m", *self._jvm_options]
         command += archive_options(java, kafka_jars(self._version))
         command += [f"{logger}defaultLogLevel=warn", f"{logger}log.kafka.server=info", f"{logger}showDateTime=true"]
         command += ["-cp", classpath, "kafka.Kafka", str(settings)]
