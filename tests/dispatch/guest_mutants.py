@@ -48,6 +48,11 @@ def _outliving_its_session_under_a_limit(seed: int) -> Scenario:
     return on_one_guest(seed, *tasks, handlers={PLAIN: {"limits": [BANK]}}, **faults)
 
 
+def _sending_its_tickets_slowly(seed: int) -> Scenario:
+    faults = {"changes": [Change(1.5, "slow_tickets")], "guest_absences_s": [14.0]}
+    return on_one_guest(seed, Submit(ONCE, 0.5, run_s=20.0), **faults)
+
+
 def _reading_its_lease_late(seed: int) -> Scenario:
     """Return guests of which one is paused with a renewal on its way, and is cut off as soon as it has read that."""
     paused_s = 2.0 + seed % 10 / 10
@@ -157,6 +162,9 @@ GUEST_MUTANTS = {
     ),
     "an-adopted-task-runs-again-without-a-permit": Mutant(
         (TaskPermits, "defer", lambda *_: None), "limit exceeded", _outliving_its_session_under_a_limit
+    ),
+    "no-renewal-before-the-welcome": Mutant(
+        (hosted_workers.HostedWorkers, "renew_attaching", lambda *_: None), RESTARTED, _sending_its_tickets_slowly
     ),
     "a-lease-counts-from-its-answer": Mutant(
         (WorkerSession, "_renew", lambda self, _: _renew(self, session.time.monotonic())),

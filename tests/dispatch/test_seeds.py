@@ -48,6 +48,7 @@ def test_random_scenarios_keep_the_invariants_and_meet_every_case() -> None:
     results += [play(MUTANTS["overtaken-completes"].scenario(seed)) for seed in range(3)]  # rare among the seeds
     results.append(play(MUTANTS["a-dead-guest-keeps-its-records"].scenario(0)))
     results.append(play(MUTANTS["the-ledger-ignores-acknowledgments"].scenario(0)))
+    results.append(play(MUTANTS["no-renewal-before-the-welcome"].scenario(0)))
     results.append(play(replace(scenario.trapped("after-effect", "pause", scenario.Submit(scenario.ONCE))(0), nodes=1)))
     results.append(play(scenario.trapped("before-claim", "pause", scenario.Submit(scenario.ONCE, failures=2))(0)))
     assert {result.seed: result.why for result in results if not result.clean} == {}
