@@ -1,13 +1,13 @@
-"""The cluster that a `quorate://` URL names, and its clients, which all connections of a process share."""
+"""The cluster that a `quorate://` URL names, and the settings of a connection to it."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from functools import lru_cache
+from dataclasses import dataclass
 from typing import Any, Self
 
+from quorate.cluster.celery_apps.clients import Credentials, shared_broadcasts, shared_client
 from quorate.cluster.client.broadcasts import Broadcasts
 from quorate.cluster.client.client import Client
 from quorate.cluster.client.handles import TIMEOUT_S
@@ -25,9 +25,7 @@ class Broker:
     """The addresses of a cluster, or "" for the default ones, and the values of `broker_transport_options`."""
 
     addresses: str
-    token: str = field(repr=False)
-    ca: str
-    certificate: str
+    credentials: Credentials
     timeout_s: float
     is_zero_highest: bool | None  # None if the options do not say
 
@@ -48,9 +46,9 @@ class Broker:
         is_from_redis = not REDIS_PRIORITY_OPTIONS.isdisjoint(options)
         return cls(
             addresses="" if lists_own else addresses,
-            token=options.get("token", ""),
-            ca=str(options.get("ca", "")),
-            certificate=str(options.get("certificate", "")),
+            credentials=Credentials(
+                options.get("token", ""), str(options.get("ca", "")), str(options.get("certificate", ""))
+            ),
             timeout_s=options.get("timeout_s", TIMEOUT_S),
             is_zero_highest=options.get("zero_is_highest", is_from_redis or None),
         )
@@ -61,22 +59,12 @@ class Broker:
         return self.client_within(self.timeout_s)
 
     def client_within(self, timeout_s: float) -> Client:
-        return _client(self, self.addresses, timeout_s)
+        return shared_client(self.addresses, self.credentials, timeout_s)
 
     @property
     def broadcasts(self) -> Broadcasts:
-        return _broadcasts(self)
+        return shared_broadcasts(self.addresses, self.credentials)
 
     def query_client(self, addresses: str = "") -> Client:
         """Return a client that gives up soon, for health checks. `addresses` may name other nodes of the cluster."""
-        return _client(self, addresses or self.addresses, QUERY_S)
-
-
-@lru_cache(maxsize=32)
-def _client(broker: Broker, addresses: str, timeout_s: float) -> Client:
-    return Client(addresses, timeout_s=timeout_s, token=broker.token, ca=broker.ca, certificate=broker.certificate)
-
-
-@lru_cache(maxsize=32)
-def _broadcasts(broker: Broker) -> Broadcasts:
-    return Broadcasts(broker.addresses, token=broker.token, ca=broker.ca, certificate=broker.certificate)
+        return shared_client(addresses or self.addresses, self.credentials, QUERY_S)

@@ -9,6 +9,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import closing, suppress
+from dataclasses import asdict
 from functools import cached_property
 
 from quorate.cluster.celery_apps.broker import Broker
@@ -45,8 +46,8 @@ class ConnectorProcess:
         """Raise `SettingsError` if the cluster's address or the credentials are unusable."""
         broker = self.broker
         broker.broadcasts  # noqa: B018 - validates them
-        values = {"API": broker.addresses, "TOKEN": broker.token, "CA": broker.ca, "CERTIFICATE": broker.certificate}
-        environment = os.environ | {f"QUORATE_{name}": value for name, value in values.items() if value}
+        values = {"api": broker.addresses, **asdict(broker.credentials)}
+        environment = os.environ | {f"QUORATE_{name.upper()}": value for name, value in values.items() if value}
         with self._its_door as door:
             command = [sys.executable, "-P", "-m", PROGRAM, str(self._pid), str(door.fileno())]
             self._process = subprocess.Popen(
