@@ -101,6 +101,7 @@ def _describe(profile: Profile, blocked: Mapping[str, str]) -> Description:
         blocker=profile.blocker if why is None else Obstacle(ObstacleKind.FAILING_WORKERS, detail=why),
         batch_size=profile.batch_size,
         note=profile.note,
+        rank=profile.rank,
     )
 
 

@@ -58,6 +58,9 @@ class Capacity:
     def slot_class(self, handler: str, kind: str) -> str:
         return "all"
 
+    def rank(self, handler: str, kind: str) -> int:
+        return 0
+
     def is_full(self, handler: str, kind: str) -> bool:
         return self.free <= 0
 

@@ -6,8 +6,9 @@ Taking 10 tasks that are expected to run for 2 ms each charges 20 ms to their ha
 Among the queues that compete for the same worker slots, the order is:
 
 1. Priority. A lower priority still gets an eighth of the worker time that higher ones use, so it never starves.
-2. The handler that has used the least worker time.
-3. Within that handler, the tenant that has used the least worker time.
+2. The *rank* that the executor gives the handler. Only a Celery worker that empties its queues in order has several.
+3. The handler that has used the least worker time.
+4. Within that handler, the tenant that has used the least worker time.
 
 The dispatcher only chooses queues; its caller takes the tasks, from this node's partitions or from another node.
 
@@ -106,9 +107,10 @@ class _Entry(NamedTuple):
 
 @dataclass(slots=True, eq=False)
 class _Line:
-    """A heap of the candidates that have the same priority `level`, and for which the same slots are free."""
+    """A heap of the candidates that have the same priority `level` and `rank`, and for which the same slots are free."""
 
     level: int
+    rank: int
     handlers: _WorkerTime
     heap: list[_Entry] = field(default_factory=list)
 
@@ -137,7 +139,7 @@ class _SlotGroup:
 
     handlers: list[_WorkerTime] = field(default_factory=lambda: [_WorkerTime() for _ in QUEUES])
     owed_s: list[float] = field(default_factory=lambda: [0.0] * len(QUEUES))
-    lines: dict[tuple[int, Hashable], _Line] = field(default_factory=dict)  # by level and slot class
+    lines: dict[tuple[int, int, Hashable], _Line] = field(default_factory=dict)  # by level, rank and slot class
 
 
 class Dispatcher:
@@ -227,8 +229,9 @@ class Dispatcher:
         handler, kind, level = queue.handler, queue.kind, LEVELS[queue.priority]
         group_id = slots.is_long(handler, kind), slots.group(handler, kind)
         group = self._groups.get(group_id) or self._groups.setdefault(group_id, _SlotGroup())
-        line_id = level, slots.slot_class(handler, kind)
-        return group.lines.get(line_id) or group.lines.setdefault(line_id, _Line(level, group.handlers[level]))
+        rank = slots.rank(handler, kind)
+        line_id = level, rank, slots.slot_class(handler, kind)
+        return group.lines.get(line_id) or group.lines.setdefault(line_id, _Line(level, rank, group.handlers[level]))
 
     def _enter(self, candidate: _Candidate, slots: Slots) -> None:
         line = self._line_of(candidate.first(), slots)
@@ -252,7 +255,7 @@ class Dispatcher:
         """Return the best line of the highest priority, or of a lower one that is owed enough time for a task."""
         if len(lines) == 1:
             return lines[0]
-        highest, *others = sorted(lines, key=lambda line: (line.level, line.heap[0][:3]))
+        highest, *others = sorted(lines, key=lambda line: (line.level, line.rank, line.heap[0][:3]))
         for line in others:
             queue = line.heap[0].candidate.first()
             if line.level > highest.level and group.owed_s[line.level] >= slots.mean_s(queue.handler, queue.kind):

@@ -205,6 +205,9 @@ class Slots(Protocol):
     def slot_class(self, handler: str, kind: str) -> Hashable:
         """Return a value that is equal for tasks for which `is_full` always has the same answer."""
 
+    def rank(self, handler: str, kind: str) -> int:
+        """Return the rank of the tasks within their priority. The lowest goes first."""
+
     def is_full(self, handler: str, kind: str) -> bool:
         """Return whether no slot is free for the tasks, whatever their handler's own limits."""
 

@@ -78,6 +78,7 @@ class Description(Struct, array_like=True, frozen=True):
     blocker: Obstacle | None
     batch_size: Count
     note: str
+    rank: Count = 0
 
 
 class LaneStatus(Struct, array_like=True, frozen=True):

@@ -194,6 +194,15 @@ class Capacity:
         profile = self._profile(handler, kind)
         return profile.pool, profile.lane.is_long, profile.is_unknown
 
+    def rank(self, handler: str, kind: str = "") -> int:
+        """Return the rank of these tasks within their priority. The lowest goes first. For internal use.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the tasks.
+        """
+        return self._profile(handler, kind).rank
+
     def queue_kind(self, handler: str, kind: str) -> str:
         """Return the kind under which these tasks are scheduled, which is "" if the handler has too many kinds.
 

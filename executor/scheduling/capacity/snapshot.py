@@ -53,6 +53,7 @@ class Profile(NamedTuple):
         batch_size: For a handler that takes many tasks in one call, the number of tasks per call, and otherwise 0. A
             call uses one slot and one token of the rate limit.
         note: See `Obstacle.note`.
+        rank: Among tasks of one priority, those with the lowest rank get all the slots that they can use.
     """
 
     handler_kind: HandlerKind
@@ -66,6 +67,7 @@ class Profile(NamedTuple):
     blocker: Obstacle | None = None
     batch_size: int = 0
     note: str = ""
+    rank: int = 0
 
 
 class PoolState(NamedTuple):

@@ -204,3 +204,15 @@ def test_a_handler_with_many_uncached_tenants_does_not_delay_the_rereads_of_anot
     node.state.paused_kinds.clear()
     assert not node.dispatch(1)
     assert 100 in [request.first for request in only(Reread, node.run(0.1))]
+
+
+@pytest.mark.parametrize(("priority", "first"), [("normal", "b"), ("high", "a")])
+def test_a_lower_rank_gets_all_slots_within_its_priority(priority: str, first: str) -> None:
+    class Ranked(Capacity):
+        def rank(self, handler: str, kind: str) -> int:
+            return "ba".index(handler)
+
+    dispatcher, started = awake(A._replace(priority=priority), B), []
+    for _ in range(8):
+        dispatcher.run(Ranked(1), lambda queue: True, lambda queue, count: started.append(queue.handler) or count)
+    assert started == [first] * 8
