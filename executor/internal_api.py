@@ -75,6 +75,11 @@ if TYPE_CHECKING:
     from quorate.executor.running.worker_process.calls import TRACEBACK_CHARS_MAX as TRACEBACK_CHARS_MAX
     from quorate.executor.running.worker_process.calls import TaskExpired as TaskExpired
     from quorate.executor.running.worker_process.calls import TaskWithdrawn as TaskWithdrawn
+    from quorate.executor.running.worker_process.process_tree import Process as Process
+    from quorate.executor.running.worker_process.process_tree import children as children
+    from quorate.executor.running.worker_process.process_tree import is_suspended as is_suspended
+    from quorate.executor.running.worker_process.process_tree import kill_trees as kill_trees
+    from quorate.executor.running.worker_process.process_tree import read_process as read_process
     from quorate.executor.scheduling.capacity.snapshot import SLOT as SLOT
     from quorate.executor.scheduling.capacity.snapshot import PoolState as PoolState
     from quorate.executor.scheduling.capacity.snapshot import Profile as Profile
@@ -165,6 +170,7 @@ _NAMES = {  # module -> the names that it provides
     "running.system.loopback": ("is_loopback",),
     "running.waiting": ("waiting_for_tasks",),
     "running.worker_process.call_here": ("run_batch_here", "run_batch_in_loop", "run_here", "run_in_loop"),
+    "running.worker_process.process_tree": ("Process", "children", "is_suspended", "kill_trees", "read_process"),
     "running.worker_process.calls": ("TaskExpired", "TaskWithdrawn", "TRACEBACK_CHARS_MAX"),
     "scheduling.lanes.handler_queue": ("CALL_BYTES_MAX",),
     "values": ("traces",),

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import compress
 from typing import Any
 
 from celery import states
@@ -42,7 +43,8 @@ ALTERNATIVES = {
 }
 ANY_ALTERNATIVE = "run the application with `celery worker`"
 EVENT_COMMANDS = frozenset({"enable_events", "disable_events", "heartbeat"})  # monitors send them regularly
-QUEUED = (TaskState.WAITING, TaskState.DELAYED, TaskState.RETRYING)
+NOT_DUE = (TaskState.DELAYED, TaskState.RETRYING)
+QUEUED = (*NOT_DUE, TaskState.WAITING)
 
 _log = logging.getLogger(__name__)
 
@@ -88,12 +90,12 @@ def _is_addressed(worker: str, command: Mapping[str, Any]) -> bool:
 def revoke(broker: Broker, app: Any, task_id: Any, terminate: bool = False, **_: Any) -> str:
     """Revoke one Celery ID or a list of them."""
     client, ids = broker.client, list(task_id) if isinstance(task_id, list | tuple | set) else [task_id]
-    keys = {id_revocation(each): client.find_alias(str(each)) for each in ids}
-    _record(client, keys, terminate)
+    keys = {id_revocation(each): broker.find(each) for each in ids}
+    _record(broker, keys, terminate)
     statuses = client.statuses(list(filter(None, keys.values())))
     queued = {one.key for one in statuses if one.state in QUEUED}
     _show_revoked(app, [each for each in ids if keys[id_revocation(each)] in queued])
-    if delayed := [one.key for one in statuses if one.state in (TaskState.DELAYED, TaskState.RETRYING)]:
+    if delayed := broker.own_keys([one.key for one in statuses if one.state in NOT_DUE]):
         with suppress(Refused):  # without the role `operate`, the workers discard them when they are due
             client.run_now(delayed)
     return f"tasks {ids} flagged as revoked"
@@ -112,7 +114,7 @@ def _show_revoked(app: Any, ids: Sequence[Any]) -> None:
 def revoke_stamped(broker: Broker, app: Any, headers: Any, terminate: bool = False, **_: Any) -> str:
     """Revoke the messages that have any of these stamps. Celery's command line gives them as KEY=VALUE."""
     stamps = headers if isinstance(headers, Mapping) else dict(each.split("=")[:2] for each in headers)
-    _record(broker.client, dict.fromkeys(stamp_revocations(stamps), 0), terminate)
+    _record(broker, dict.fromkeys(stamp_revocations(stamps), 0), terminate)
     return f"headers {headers} flagged as revoked" + ("" if terminate else ", but not terminated")
 
 
@@ -123,30 +125,31 @@ CHANGES: Mapping[str, Callable[..., str]] = {
 }
 
 
-def _record(client: Client, keys: Mapping[str, int], terminate: bool) -> None:
+def _record(broker: Broker, keys: Mapping[str, int], terminate: bool) -> None:
     """Store revocations, each with the key of the task that it must outlast, or 0."""
     _submit(
-        client,
+        broker.client,
         (
-            new_task(REVOCATION, (), unique=revocation, unique_for_s=REVOKED_S, **_after(key, "finished"))
-            for revocation, key in keys.items()
+            new_task(REVOCATION, (), unique=broker.qualify(name), unique_for_s=REVOKED_S, **_after(key, "finished"))
+            for name, key in keys.items()
         ),
     )
     if terminate:
-        _terminate(client, keys)
+        _terminate(broker, keys)
 
 
-def _terminate(client: Client, revocations: Collection[str]) -> None:
+def _terminate(broker: Broker, revocations: Collection[str]) -> None:
     """Kill the revoked tasks that run with `--celery-app`. Another task tells Celery, as the worker may not survive."""
-    excluded = celery_workers(client)  # they terminate their own tasks
+    client, excluded = broker.client, celery_workers(broker)  # those terminate their own tasks
     for page in client.unfinished("running", with_arguments=True):
         for task in page.tasks:
-            if not (queue := split_handler(task.handler)[1]) or task.node in excluded:
+            if not (queue := broker.queue_of(task.handler)) or task.node in excluded:
                 continue
             arguments = task.arguments or client.explain(task.key).arguments  # a list omits large ones
             if arguments and (message := message_of(arguments)) and set(revocations_of(message)) & set(revocations):
                 call = [task.key, *decode_arguments(arguments), ""]
-                _submit(client, [new_task(handler_of(ENDED, queue), call, **_after(task.key, "failed"))])
+                ended = handler_of(ENDED, broker.qualify(queue))
+                _submit(client, [new_task(ended, call, **_after(task.key, "failed"))])
                 client.cancel([task.key], kill=True)
 
 
@@ -158,20 +161,22 @@ def _submit(client: Client, tasks: Iterable[NewTask]) -> None:
     accepted(client.submit_tasks([replace(task, awaits_handler=True) for task in tasks]))
 
 
-def queue_length(client: Client, queue: str) -> int:
+def queue_length(broker: Broker, queue: str) -> int:
     """Count the messages that are due and not running."""
-    return sum(each.waiting for each in client.queues().queues if _is_message_in(queue, each.handler))
+    return sum(each.waiting for each in broker.client.queues().queues if _is_message_in(broker, queue, each.handler))
 
 
-def purge(client: Client, queue: str) -> int:
-    """Cancel the messages that are due and not running, and return their number. One that starts meanwhile finishes."""
-    count = 0
-    for page in client.unfinished("waiting", limit=500):
-        keys: Sequence[int] = [task.key for task in page.tasks if _is_message_in(queue, task.handler)]
-        count += sum(map(bool, client.cancel(keys))) if keys else 0
-    return count
+def purge(broker: Broker, queue: str) -> int:
+    """Cancel the messages that no worker holds, and return their number. One that starts meanwhile finishes."""
+    client, cancelled = broker.client, set[int]()
+    for state in QUEUED:  # in the order in which a task passes through them
+        for page in client.unfinished(state.value, limit=500):
+            listed = [task.key for task in page.tasks if _is_message_in(broker, queue, task.handler)]
+            # The list includes prefetched messages, whose state is `RUNNING`.
+            if keys := listed and [one.key for one in client.statuses(listed) if one.state in QUEUED]:
+                cancelled.update(compress(keys, client.cancel(keys)))
+    return len(cancelled)
 
 
-def _is_message_in(queue: str, handler: str) -> bool:
-    task, its_queue = split_handler(handler)
-    return its_queue == queue and task != ENDED
+def _is_message_in(broker: Broker, queue: str, handler: str) -> bool:
+    return broker.queue_of(handler) == queue and split_handler(handler)[0] != ENDED

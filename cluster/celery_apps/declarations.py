@@ -27,7 +27,7 @@ def declare_all(worker: Any, broker: Broker) -> None:
     """Declare each task on each queue that Celery's `WorkController` has selected. Raises `HandlerError`."""
     handler(name=REVOCATION, version=SHARED_VERSION, guarantee=Guarantee.AT_LEAST_ONCE)(_revocation)
     for queue in worker.app.amqp.queues.consume_from:
-        _declare_queue(worker, broker, queue)
+        _declare_queue(worker, broker, broker.qualify(queue))
 
 
 def _revocation() -> None:

@@ -11,6 +11,8 @@ from celery.app.defaults import DEFAULT_TASK_LOG_FMT
 from celery.utils.imports import symbol_by_name
 from celery.worker import strategy
 
+from quorate.cluster.celery_apps.broker_settings import QUEUE_ORDERS
+
 _log = logging.getLogger(__name__)
 
 
@@ -45,6 +47,11 @@ def _ignored_features(worker: Any) -> Iterator[str]:
         yield "worker_max_memory_per_child"
     if conf.worker_pool not in ("prefork", "processes"):
         yield f"worker_pool={conf.worker_pool!r}"
+    order = conf.broker_transport_options.get("queue_order_strategy", QUEUE_ORDERS[0])
+    if order != QUEUE_ORDERS[0] and len(worker.app.amqp.queues.consume_from) > 1:
+        yield f"queue_order_strategy={order!r}"
+    if conf.worker_cancel_long_running_tasks_on_connection_loss:
+        yield "worker_cancel_long_running_tasks_on_connection_loss"
     if conf.worker_send_task_events:
         yield "worker_send_task_events"
     if conf.worker_task_log_format != DEFAULT_TASK_LOG_FMT:

@@ -27,7 +27,7 @@ def report_ending(queued: QueuedTask, key: int, message: Message, error: str) ->
     if error.startswith(RECORDED) or queued.state(task_id) in (states.SUCCESS, states.REVOKED):
         return
     # Another task with this ID is its retry, or else its predecessor, whose submit was repeated.
-    if (other := client.find_alias(str(task_id))) not in (0, key):
+    if (other := queued.broker.find(task_id)) not in (0, key) and queued.broker.own_keys([other]):
         has_ended = client.status(other).state in (TaskState.DONE, TaskState.DEAD)
         if not has_ended or queued.state(task_id) in states.READY_STATES:
             return

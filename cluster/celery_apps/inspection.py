@@ -16,7 +16,6 @@ from kombu.utils import json
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.messages import Message, handler_of, split_handler, unpack
-from quorate.cluster.client.client import Client
 from quorate.cluster.values.task import CELERY_MESSAGE, TaskState
 from quorate.cluster.values.views import NodeView, UnfinishedView
 from quorate.executor import decode_arguments
@@ -41,9 +40,10 @@ def message_of(arguments: bytes | None) -> Message | None:
     return unpack(packed) if packed else None
 
 
-def celery_workers(client: Client) -> dict[str, Sequence[str]]:
-    """Return the queues of each `celery worker`, by name."""
-    return {worker.name: worker.queues for worker in client.workers() if worker.queues and worker.node}
+def celery_workers(broker: Broker) -> dict[str, Sequence[str]]:
+    """Return the queues of each `celery worker` in the broker's namespace, by name."""
+    workers = (worker for worker in broker.query_client().workers() if worker.node)
+    return {worker.name: queues for worker in workers if (queues := broker.own_names(worker.queues))}
 
 
 class Inspection:
@@ -59,28 +59,32 @@ class Inspection:
         nodes = {node.api: node for node in self._broker.query_client().nodes()}
         if others := {peer.api for node in nodes.values() for peer in node.peers if peer.connected} - {"", *nodes}:
             nodes |= {node.api: node for node in self._broker.query_client(",".join(sorted(others))).nodes()}
-        return {worker_name(node.name): node for node in nodes.values() if _queues(node)}
+        return {worker_name(node.name): node for node in nodes.values() if self._queues(node)}
 
     @cached_property
     def celery_workers(self) -> dict[str, Sequence[str]]:
-        return celery_workers(self._broker.query_client())
+        return celery_workers(self._broker)
 
     def ping(self, worker: str) -> Any:
         return {"ok": "pong"}
 
     def active_queues(self, worker: str) -> Any:
-        return [Queue(name, Exchange(name), name).as_dict(recurse=True) for name in _queues(self.workers[worker])]
+        return [Queue(name, Exchange(name), name).as_dict(recurse=True) for name in self._queues(self.workers[worker])]
+
+    def _queues(self, node: NodeView) -> list[str]:
+        built_in = (queue for task, queue in map(split_handler, _handlers(node)) if task == BUILT_IN)
+        return sorted(self._broker.own_names(built_in))
 
     def registered(self, worker: str) -> Any:
-        names = (split_handler(handler) for handler in _handlers(self.workers[worker]))
-        return sorted({task for task, queue in names if queue and not task.startswith(("celery.", "*"))})
+        names = (split_handler(each)[0] for each in _handlers(self.workers[worker]) if self._broker.queue_of(each))
+        return sorted({task for task in names if not task.startswith(("celery.", "*"))})
 
     def stats(self, worker: str) -> Any:
         node, total = self.workers[worker], dict[str, int]()
         for report in self._broker.query_client(node.api).runs():
             for runs in report.handlers:
-                task, queue = split_handler(runs.handler)
-                if queue and runs.started:
+                if self._broker.queue_of(runs.handler) and runs.started:
+                    task = split_handler(runs.handler)[0]
                     total[task] = total.get(task, 0) + runs.started
         pool = {"implementation": "quorate", "processes": list(node.worker_pids)}
         return {"pid": node.pid, "uptime": node.counters["uptime_s"], "total": total, "pool": pool}
@@ -128,7 +132,7 @@ class Inspection:
 
     def _list(self, state: str) -> Iterator[UnfinishedView]:
         for page in self._broker.client.unfinished(state, with_arguments=True):
-            yield from (task for task in page.tasks if split_handler(task.handler)[1] and _alias(task))
+            yield from (task for task in page.tasks if self._broker.queue_of(task.handler) and _alias(task))
 
     @cached_property
     def _queried(self) -> list[tuple[str, str, UnfinishedView]]:
@@ -138,12 +142,13 @@ class Inspection:
         for task_id in map(str, self._arguments["ids"]):
             if task_id in running:
                 found.append((task_id, "active", running[task_id]))
-            elif (key := client.find_alias(task_id)) and (state := client.status(key).state) in QUERIED_STATES:
+            elif (key := self._broker.find(task_id)) and (state := client.status(key).state) in QUERIED_STATES:
                 view = client.explain(key)
                 task = UnfinishedView(
                     key=key, state="", handler=view.handler, arguments=view.arguments, description=view.description
                 )
-                found.append((task_id, QUERIED_STATES[state], task))
+                if self._broker.queue_of(task.handler):
+                    found.append((task_id, QUERIED_STATES[state], task))
         return found
 
     def _first_consumer(self, handler: str) -> str | None:
@@ -152,12 +157,12 @@ class Inspection:
         return min((name for name, node in self.workers.items() if built_in in _handlers(node)), default=None)
 
     def _first_celery_worker(self, handler: str) -> str | None:
-        queue = split_handler(handler)[1]
+        queue = self._broker.queue_of(handler)
         return min((name for name, queues in self.celery_workers.items() if queue in queues), default=None)
 
     def _describe(self, worker: str, task: UnfinishedView) -> dict[str, Any]:
         """Describe a task as `Request.info` does. Only a plain JSON body is decoded."""
-        name, queue = split_handler(task.handler)
+        name, queue = split_handler(task.handler)[0], self._broker.queue_of(task.handler)
         message = message_of(task.arguments) or {"headers": {}, "content-type": "", "properties": {}}
         headers = message["headers"]
         args, kwargs = headers.get("argsrepr"), headers.get("kwargsrepr")
@@ -166,7 +171,7 @@ class Inspection:
         if is_plain and not self._arguments.get("safe"):
             args, kwargs, _ = json.loads(message["body"])
         return {
-            "id": _alias(task),
+            "id": headers.get("id") or _alias(task),
             "name": headers.get("shadow") or name,
             "type": name,
             "args": args,
@@ -187,10 +192,6 @@ INSPECTIONS: Mapping[str, Callable[[Inspection, str], Any]] = {
 
 def _handlers(node: NodeView) -> set[str]:
     return set(node.handlers) - set(node.disconnected_handlers)
-
-
-def _queues(node: NodeView) -> list[str]:
-    return sorted(queue for task, queue in map(split_handler, _handlers(node)) if task == BUILT_IN)
 
 
 def _alias(task: UnfinishedView) -> str:

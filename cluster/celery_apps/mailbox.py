@@ -1,13 +1,13 @@
 """The queues of one connection for Celery's control commands, their replies and its events.
 
-These messages are *broadcasts*, whose channel is their exchange. A connection polls a node for them, except in the main
-process of `celery worker`, whose connector does that.
+These messages are *broadcasts*, whose channel is their exchange in its namespace. A connection polls a node for them,
+except in the main process of `celery worker`, whose connector does that.
 """
 
 from __future__ import annotations
 
 import logging
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, NamedTuple
@@ -23,11 +23,13 @@ from quorate.cluster.celery_apps.consumer.links import Link
 from quorate.cluster.celery_apps.messages import Message, unpack
 from quorate.cluster.client.broadcasts import Listener
 from quorate.cluster.values.broadcasts import Broadcast
+from quorate.cluster.values.celery_namespaces import split_namespace
 from quorate.cluster.values.errors import QuorateError, Refused
 
 PIDBOX = ".pidbox"  # ends the names of the exchanges and queues for commands and replies
 REPLY = "reply."  # starts the name of the exchange for replies
 UNREAD_MAX = 10_000  # of one connection; beyond this, the oldest messages are dropped
+SEEN_MAX = 20_000  # more than a node keeps for one listener
 
 _log = logging.getLogger(__name__)
 
@@ -61,20 +63,20 @@ def is_reply(exchange: str) -> bool:
     return exchange.startswith(REPLY) and exchange.endswith(PIDBOX)
 
 
-def broadcast_of(message: Message) -> Broadcast:
+def broadcast_of(broker: Broker, message: Message) -> Broadcast:
     body = message["body"].encode() if isinstance(message["body"], str) else bytes(message["body"])
     text = json.dumps({name: value for name, value in message.items() if name != "body"})
     route = message["properties"]["delivery_info"]
-    return Broadcast(route["exchange"], route["routing_key"] or "", msgpack.packb([text, body]))
+    return Broadcast(broker.qualify(route["exchange"]), route["routing_key"] or "", msgpack.packb([text, body]))
 
 
 def announce(broker: Broker, message: Message) -> None:
     """Publish an event or a reply. It is dropped if it has no listener, or cannot be sent."""
     if (connector := own_connector(broker)) is not None:
-        connector.publish(broadcast_of(message))
-    elif broker.broadcasts.is_heard(message["properties"]["delivery_info"]["exchange"]):
+        connector.publish(broadcast_of(broker, message))
+    elif broker.broadcasts.is_heard(broker.qualify(message["properties"]["delivery_info"]["exchange"])):
         with suppress(QuorateError):
-            broker.broadcasts.publish([broadcast_of(message)])
+            broker.broadcasts.publish([broadcast_of(broker, message)])
 
 
 def own_connector(broker: Broker) -> ConnectorProcess | None:
@@ -96,6 +98,7 @@ class Mailbox:
         self._listener: Listener | None = None
         self._bindings: list[Binding] = []
         self._unread: deque[tuple[str, Message]] = deque(maxlen=UNREAD_MAX)
+        self._seen: OrderedDict[int, None] = OrderedDict()  # hashes of recent broadcasts
 
     def __contains__(self, queue: str) -> bool:
         return any(each.queue == queue for each in self._bindings)
@@ -124,7 +127,7 @@ class Mailbox:
                 self._subscribe()
 
     def _subscribe(self) -> None:
-        subscriptions = sorted({(each.exchange, each.key) for each in self._bindings})
+        subscriptions = sorted({(self._broker.qualify(each.exchange), each.key) for each in self._bindings})
         if self.link is not None:
             self.link.send(links.Subscribe(subscriptions))
         elif self._listener is not None and subscriptions:
@@ -159,10 +162,19 @@ class Mailbox:
         return self._listener is not None
 
     def _add(self, broadcasts: list[Broadcast]) -> None:
-        for channel, key, data in ((each.channel, each.key, each.data) for each in broadcasts):
-            for queue in {each.queue for each in self._bindings if each.exchange == channel and each.matches(key)}:
-                if (message := _message_in(data)) is not None:
-                    self._unread.append((queue, message))
+        for broadcast in filter(self._is_new, broadcasts):
+            exchange = split_namespace(broadcast.channel)[1]
+            bound = {each.queue for each in self._bindings if each.exchange == exchange and each.matches(broadcast.key)}
+            self._unread += ((queue, message) for queue in bound if (message := _message_in(broadcast.data)))
+
+    def _is_new(self, broadcast: Broadcast) -> bool:
+        """Drop a repeat, which a proxy causes if it spreads the polls over the nodes. Each message has a unique tag."""
+        if (digest := hash(broadcast.data)) in self._seen:
+            return False
+        self._seen[digest] = None
+        if len(self._seen) > SEEN_MAX:
+            self._seen.popitem(last=False)
+        return True
 
     def take(self) -> tuple[str, Message] | None:
         """Return the next message for a consumer, with its queue."""

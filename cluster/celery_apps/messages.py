@@ -1,7 +1,8 @@
 """Converts between Celery's messages and tasks.
 
-The handler is named `TASK@QUEUE`, and the task's alias is its Celery ID. Its arguments are Celery's descriptions of the
-call's `args` and `kwargs`, for operators, and the message itself under the keyword `CELERY_MESSAGE`.
+The handler is named `TASK@QUEUE`, where the queue includes its namespace, and the task's alias is its Celery ID. Its
+arguments are Celery's descriptions of the call's `args` and `kwargs`, for operators, and the message itself under the
+keyword `CELERY_MESSAGE`.
 """
 
 from __future__ import annotations
@@ -10,14 +11,18 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from hashlib import sha256
 from typing import Any
 
+from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.utils import json
 
 from quorate.cluster.client.submitting.new_tasks import call_task
 from quorate.cluster.values.errors import Refused, SettingsError
+from quorate.cluster.values.formats.envelope import ALIAS_CHARACTERS_MAX
 from quorate.cluster.values.task import CELERY_MESSAGE, NewTask
 from quorate.executor import PAYLOAD_BYTES_MAX
+from quorate.executor.internal_api import utf8_safe
 
 Message = dict[str, Any]  # as Kombu's virtual transports have it, with "body", "headers" and "properties"
 Packed = list[Any]  # a message's JSON text without its body, and the body
@@ -78,15 +83,31 @@ def task_of(queue: str, message: Message, priority: str = "normal") -> NewTask:
     options = properties.get(OPTIONS) or {}
     if not isinstance(options, Mapping) or not options.keys() <= CALL_OPTIONS:
         raise Refused(f"{OPTIONS}={options!r:.200}: expected a dict with any of {', '.join(sorted(CALL_OPTIONS))}")
+    described = (str(headers.get(name, ""))[:DESCRIPTION_CHARACTERS_MAX] for name in ("argsrepr", "kwargsrepr"))
     task = call_task(
         handler_of(headers["task"], queue),
-        tuple(str(headers.get(name, ""))[:DESCRIPTION_CHARACTERS_MAX] for name in ("argsrepr", "kwargsrepr")),
+        tuple(map(utf8_safe, described)),
         {CELERY_MESSAGE: pack(message)},
-        at=datetime.fromisoformat(headers["eta"]).astimezone() if headers.get("eta") else None,
-        alias=str(headers["id"]),
-        **{"priority": priority, **options},
+        at=eta_of(message),
+        alias=alias_of(headers["id"]),
+        **{"priority": priority, "when_due": "requeue", **options},
     )
     return replace(task, awaits_handler=True)
+
+
+def eta_of(message: Message) -> datetime | None:
+    """Return when a message is due, as Celery's `Request` reads it. Celery's worker rejects an invalid time itself."""
+    with suppress(AttributeError, ValueError, TypeError, OverflowError):
+        eta: datetime | None = maybe_iso8601(message["headers"].get("eta"))
+        return eta and maybe_make_aware(eta)
+    return None
+
+
+def alias_of(task_id: object) -> str:
+    """Return a Celery ID as an alias, or its hash if it cannot be one."""
+    text = str(task_id)
+    is_valid = len(text) <= ALIAS_CHARACTERS_MAX and utf8_safe(text) == text
+    return text if is_valid else sha256(text.encode(errors="surrogatepass")).hexdigest()
 
 
 def inherit_options(retry: Message, options: Mapping[str, Any]) -> dict[str, Any]:

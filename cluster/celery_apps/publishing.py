@@ -13,7 +13,7 @@ from typing import Any
 from celery import Celery, current_app
 from celery._state import get_current_worker_task
 
-from quorate.cluster.celery_apps.broker import QUERY_S, Broker
+from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.consumer.connector_process import connector_for
 from quorate.cluster.celery_apps.consumer.links import Retried
 from quorate.cluster.celery_apps.messages import (
@@ -34,6 +34,8 @@ KEYS = "quorate_keys"
 
 # In a worker, sees each message that the running task publishes, and returns whether it has taken the message.
 intercept: ContextVar[Callable[[str, Message], bool] | None] = ContextVar("intercept", default=None)
+# In the main process of `celery worker`, the `Request` whose process was lost. Celery may publish its retry there.
+lost_request: ContextVar[Any] = ContextVar("lost_request", default=None)
 
 
 def calling_app() -> Any:
@@ -59,8 +61,9 @@ def publish(broker: Broker, queues: list[str], message: Message, timeout_s: floa
     properties.pop(KEYS, None)
     number, default = int(properties["priority"] or 0), calling_app().conf.task_default_priority
     priority = priority_of(number, default, is_zero_highest=broker.is_zero_highest)
-    client = broker.client_within(timeout_s or (min(QUERY_S, broker.timeout_s) if is_repeated else broker.timeout_s))
-    for queue in queues:
+    patience_s = min(broker.query_s, broker.timeout_s) if is_repeated else broker.timeout_s
+    client = broker.client_within(timeout_s or patience_s)
+    for queue in map(broker.qualify, queues):
         if (intercept.get() or _keeps_position(broker))(queue, message):
             continue
         task = replace(task_of(queue, message, priority), key=keys.get(queue, 0))
@@ -84,10 +87,13 @@ def _keeps_position(broker: Broker) -> Callable[[str, Message], bool]:
     """
 
     def take(queue: str, message: Message) -> bool:
-        task, headers = get_current_worker_task(), message["headers"]
-        if task is None or task.request.id != headers["id"] or headers.get("retries", 0) <= task.request.retries:
+        headers, lost = message["headers"], lost_request.get()
+        if (task := get_current_worker_task() if lost is None else lost.task) is None:
             return False
-        own = getattr(task.request, "properties", None) or {}
+        call = task.request if lost is None else lost._context
+        if call.id != headers["id"] or headers.get("retries", 0) <= call.retries:
+            return False
+        own = getattr(call, "properties", None) or {}
         inherited = inherit_options(message, own.get(OPTIONS) or {})
         if "order_key" not in inherited or (headers["task"], queue) != (task.name, own.get(QUEUE)):
             return False

@@ -28,7 +28,7 @@ from quorate.executor.internal_api import ForeignError, TaskExpired, TaskWithdra
 
 @dataclass(frozen=True, slots=True)
 class QueuedTask:
-    """One Celery task on one queue. `worker` is Celery's `WorkController`, and `guarantee` is the handler's."""
+    """One Celery task on one stored queue. `worker` is Celery's `WorkController`, and `guarantee` is the handler's."""
 
     worker: Any
     broker: Broker

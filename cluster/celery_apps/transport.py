@@ -9,19 +9,22 @@ from __future__ import annotations
 
 import math
 import os
+import re
 import time
 from collections import deque
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Protocol
+from typing import Any, ClassVar, Protocol
 
 from celery import signals
 from kombu import serialization
 from kombu.exceptions import OperationalError
 from kombu.transport import virtual
+from kombu.transport.virtual.exchange import STANDARD_EXCHANGE_TYPES, TopicExchange
 
 from quorate.cluster.celery_apps import control
 from quorate.cluster.celery_apps.broker import SCHEME, Broker
+from quorate.cluster.celery_apps.broker_settings import check_queues
 from quorate.cluster.celery_apps.consumer.connector_process import connector_for
 from quorate.cluster.celery_apps.consumer.links import Link, readable
 from quorate.cluster.celery_apps.mailbox import (
@@ -56,10 +59,8 @@ class TaskSource(Protocol):
 
     link: Link
 
-    @property
-    def has_waiting(self) -> bool: ...
     def read(self) -> None: ...
-    def deliver_next(self) -> None: ...
+    def deliver_next(self) -> bool: ...
     def consume(self, queue: str) -> None: ...
     def cancel(self, queue: str) -> None: ...
     def prefetch_changed(self) -> None: ...
@@ -67,10 +68,23 @@ class TaskSource(Protocol):
     def reject(self, tag: int, *, requeue: bool) -> None: ...
 
 
+class AmqpTopicExchange(TopicExchange):  # type: ignore[misc]
+    """Matches as RabbitMQ does, where `#` also stands for no word. Each word of a key gets a dot before it."""
+
+    def key_to_pattern(self, rkey: str) -> str:
+        wildcards = {"*": r"\.[^.]*", "#": r"(?:\..*)?"}
+        return "".join(wildcards.get(word) or re.escape(f".{word}") for word in rkey.split(".")) + r"\Z"
+
+    def _match(self, pattern: str, string: str) -> Any:
+        return super()._match(pattern, f".{string}")
+
+
 class Channel(virtual.Channel):  # type: ignore[misc]
     """A channel of one connection. Its exchanges and bindings exist only in that connection."""
 
     body_encoding = None
+    from_transport_options = ("deadletter_queue",)
+    exchange_types: ClassVar = STANDARD_EXCHANGE_TYPES | {"topic": AmqpTopicExchange}
     do_restore = False  # the cluster has the unacknowledged messages
     _tasks: TaskSource | None = None
 
@@ -99,6 +113,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             return [routing_key]
         for queue in calling_app().amqp.queues.values():  # on other brokers, the workers declare these bindings
             queue(self).declare()
+        if self.state.exchanges.get(exchange, {}).get("type", "direct") not in self.exchange_types:
+            check_queues(calling_app().amqp.queues.values())
         if self.typeof(exchange).type == "fanout":
             raise Refused(f"exchange {exchange!r} broadcasts, but a task runs on only one worker: use a direct queue")
         if not (queues := self._lookup(exchange, routing_key)):
@@ -109,7 +125,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         """Carry out and broadcast a command. Its own replies use the serializer that the application has used."""
         content_type, broker = message["content-type"], self.connection.broker
         command = serialization.loads(message["body"], content_type, message["content-encoding"], accept={content_type})
-        replies, is_heard = control.carry_out(broker, calling_app(), command, broadcast_of(message))
+        replies, is_heard = control.carry_out(broker, calling_app(), command, broadcast_of(broker, message))
         if reply_to := command.get("reply_to"):
             unread: deque[Message] = deque()
             for reply in replies:
@@ -127,7 +143,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         return declared._replace(message_count=self._length(declared.queue)) if is_counted else declared
 
     def _length(self, queue: str) -> int:
-        return control.queue_length(self.connection.broker.client, queue)
+        return control.queue_length(self.connection.broker, queue)
 
     def queue_bind(self, queue: str, exchange: str = "", routing_key: str = "", **options: Any) -> None:
         if not is_broadcast(exchange or ""):
@@ -142,12 +158,12 @@ class Channel(virtual.Channel):  # type: ignore[misc]
 
     def queue_delete(self, queue: str, if_unused: bool = False, if_empty: bool = False, **options: Any) -> None:
         if queue in self.connection.mailbox or queue.endswith(PIDBOX):
-            self.connection.mailbox.remove(queue)
+            self.connection.unbind(queue)
         elif not if_empty:
             self._purge(queue)
 
     def _purge(self, queue: str) -> int:
-        return control.purge(self.connection.broker.client, queue)
+        return control.purge(self.connection.broker, queue)
 
     # Consuming.
 
@@ -175,7 +191,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             return
         super().basic_cancel(consumer_tag)
         if queue in self.connection.mailbox:
-            self.connection.mailbox.remove(queue)
+            self.connection.unbind(queue)
         elif self._tasks is not None:
             self._tasks.cancel(queue)
 
@@ -216,18 +232,22 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     @cached_property
     def broker(self) -> Broker:
-        return Broker.of(self.client.hostname or "", self.client.transport_options)
+        return Broker.of(self.client)
 
     @cached_property
     def mailbox(self) -> Mailbox:
         return Mailbox(self.broker)
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
-        return SCHEME + (uri or "").removeprefix(SCHEME).rpartition("@")[2]
+        return SCHEME + (uri or "").removeprefix(SCHEME).rpartition("@")[2].partition("?")[0]
 
     def establish_connection(self) -> Any:
-        """Raise `Unavailable` unless a node responds, because applications use a connection as a health check."""
-        if intercept.get() is None and connector_for(self.broker) is None:
+        """Raise `Unavailable` unless a node responds, because applications use a connection as a health check.
+
+        A worker's start thus follows Celery's settings for retries. From then on, its connector reconnects.
+        """
+        connector = connector_for(self.broker)
+        if intercept.get() is None and (connector is None or (connector.is_own and not connector.has_connected)):
             with suppress(Refused):  # the token may lack the role for this call
                 self.broker.query_client().queues()
         return super().establish_connection()
@@ -247,6 +267,10 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         except Unavailable as error:
             raise BrokerUnavailable(str(error)) from error
         self._watch()
+
+    def unbind(self, queue: str) -> None:
+        self.mailbox.remove(queue)
+        self.client.declared_entities.clear()  # or Kombu would not declare a durable queue again
 
     def add_tasks(self, tasks: TaskSource) -> None:
         self._tasks = tasks
@@ -270,11 +294,8 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         """Deliver one message, if there is any. A command goes before the tasks, because it may revoke one."""
         if (found := self.mailbox.take()) is not None:
             self._callbacks[found[0]](found[1])
-        elif self._tasks is not None and self._tasks.has_waiting:
-            self._tasks.deliver_next()
-        else:
-            return False
-        return True
+            return True
+        return self._tasks is not None and self._tasks.deliver_next()
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:
         """Deliver one message. Raises `TimeoutError`."""

@@ -25,6 +25,7 @@ from celery.app.utils import find_app
 from celery.worker import WorkController
 
 from quorate.cluster.celery_apps.broker import SCHEME, Broker
+from quorate.cluster.celery_apps.broker_settings import check_queues
 from quorate.cluster.celery_apps.declarations import declare_all
 from quorate.cluster.celery_apps.differences import check_differences
 from quorate.cluster.celery_apps.inspection import worker_name
@@ -84,6 +85,7 @@ def start(app_name: str, queues: Sequence[str], name: str) -> None:
         )
     transport.broker.client  # noqa: B018 - raises now if it has no address
     signals.celeryd_after_setup.send(sender=worker.hostname, instance=worker, conf=app.conf)
+    check_queues(app.amqp.queues.consume_from.values())
     check_differences(worker)
     declare_all(worker, transport.broker)
     on_worker_start(partial(_start_process, worker))

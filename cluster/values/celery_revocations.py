@@ -13,6 +13,7 @@ from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
+from quorate.cluster.values.celery_namespaces import qualify, split_namespace
 from quorate.cluster.values.task import CELERY_MESSAGE
 from quorate.executor import PayloadError, Task, decode_arguments
 
@@ -32,7 +33,7 @@ _MALFORMED = (PayloadError, ValueError, TypeError, LookupError, AttributeError, 
 
 
 def id_revocation(task_id: object) -> str:
-    """Return the idempotency key that exists while a Celery ID is revoked."""
+    """Return the idempotency key, without its namespace, that exists while a Celery ID is revoked."""
     return f"celery-revoked:{task_id}"
 
 
@@ -59,7 +60,8 @@ def _with_verdict(task: Task, exists: Callable[[str], object]) -> Task:
         revocations = revocations_of(_without_body(task.arguments))
     except _MALFORMED:
         return task  # the task is not Celery's, or its worker reports the defect
-    is_revoked = any(exists(each) for each in revocations if _is_unicode(each))
+    namespace = split_namespace(task.handler.partition("@")[2])[0]
+    is_revoked = any(exists(qualify(namespace, each)) for each in revocations if _is_unicode(each))
     return task._replace(metadata=REVOKED if is_revoked else NOT_REVOKED)
 
 

@@ -195,6 +195,8 @@ class WorkerSession:
                     self.changed.notify_all()
             case protocol.Lease(beat=beat):
                 self._renew(dict(self._beats).get(beat, -math.inf))
+            case protocol.Echo():
+                self.executor.hold(self.number, self._leased_until_s)
             case protocol.Expect(waiting=waiting):
                 self._has_backlog = bool(waiting)
                 self.executor.expect(waiting)

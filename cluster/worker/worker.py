@@ -88,6 +88,7 @@ class Worker:
         self._secret, self._epoch = secrets.token_bytes(32), 0
         self._connection: _Connection | None = None
         self._why_detached, self._problem = STARTING, ""
+        self._reported_problem, self._stays_away = "", False
         self._is_stopping = self._has_left = False
         self._beat_now = threading.Event()
         self._connecting = WatchedThread("connection", self._connect_until_left, self._fail, self._hang_up, 0.0)
@@ -138,6 +139,17 @@ class Worker:
         """Record that these running attempts must never be repeated."""
         self._session.acknowledged(keys)
 
+    def echo(self) -> None:
+        """Have the executor's `hold` called as soon as the host responds. With a host of 0.7, that takes a renewal."""
+        if (connection := self._connection) is not None and connection.unsent.has_window:
+            self._session.send(protocol.Echo())
+
+    def report_problem(self, why: str, *, stays_away: bool) -> None:
+        """Report why the executor runs no tasks, or "". While it `stays_away`, the worker is as if cut off."""
+        self._reported_problem, self._stays_away = why, stays_away
+        if stays_away:
+            self._hang_up(why)
+
     def why_not_ready(self) -> str:
         """Return why the worker is unable to run some or all of its tasks, or ""."""
         with self._changed:
@@ -147,7 +159,7 @@ class Worker:
                 return "it is stopping"
             if not self._session.is_attached:
                 return self._why_detached
-            return self._problem or self._session.handed_back.problem(time.monotonic())
+            return self._reported_problem or self._problem or self._session.handed_back.problem(time.monotonic())
 
     def _fail(self, error: BaseException) -> None:
         with self._changed:
@@ -210,6 +222,9 @@ class Worker:
     def _connect_until_left(self) -> None:
         failures, stopping = 0, self._connecting.stopping
         while not (stopping.is_set() or self._has_left):
+            if self._stays_away:
+                stopping.wait(STOP_POLL_S)
+                continue
             began_s = time.monotonic()
             with self._nodes.open_channel() as channel:
                 self._serve(channel)

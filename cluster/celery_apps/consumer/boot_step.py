@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import logging
 from typing import Any
 
 from celery import bootsteps, signals
 from celery.worker import state
 
+from quorate.cluster.celery_apps.broker_settings import check_queues
 from quorate.cluster.celery_apps.consumer.connector_process import ConnectorProcess
 from quorate.cluster.celery_apps.consumer.declarations import task_declarations
 from quorate.cluster.celery_apps.consumer.deliveries import Deliveries
 from quorate.cluster.celery_apps.consumer.links import readable
+from quorate.cluster.celery_apps.consumer.programs import prepare_celery
 from quorate.cluster.celery_apps.transport import Transport
 from quorate.cluster.values.errors import SettingsError
 from quorate.executor import HandlerError
@@ -30,22 +33,28 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
         """Start the connector, before the pool forks. Celery would only log any exception but `SystemExit`."""
         self._sessions: list[Deliveries] = []
         try:
+            check_queues(consumer.app.amqp.queues.consume_from.values())
             self._tasks = task_declarations(consumer.app.tasks)
             self._connector = ConnectorProcess(consumer.conninfo.transport.broker)
             self._connector.start()
         except (HandlerError, SettingsError) as error:
             raise SystemExit(f"celery worker cannot start: {error}") from None
+        prepare_celery(is_green=consumer.controller.pool_cls.is_green)
+        # Celery would log that it ignores the setting, which `Deliveries` honors.
+        logging.getLogger("celery.worker.consumer.tasks").addFilter(_is_not_about_prefetch)
         signals.task_received.connect(self._received, sender=consumer)
         signals.task_revoked.connect(self._revoked)
 
     def start(self, consumer: Any) -> None:
         """Return once the session is open, so that Celery's "ready" is true."""
-        deliveries = Deliveries(consumer, self._connector.open_link(), self._tasks)
+        deliveries = Deliveries(consumer, self._connector.open_link(), self._connector.guard, self._tasks)
         self._sessions.append(deliveries)
         while not deliveries.is_ready:
             state.maybe_shutdown()
+            deliveries.beat()
             if readable([deliveries.link], STARTING_POLL_S):
                 deliveries.read()
+        self._connector.has_connected = True
         consumer.task_consumer.channel.consume_tasks(deliveries)
 
     def stop(self, consumer: Any) -> None:
@@ -67,3 +76,7 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
     def _revoked(self, request: Any, expired: bool, **_: Any) -> None:
         for deliveries in self._sessions:
             deliveries.revoked(request, is_expired=expired)
+
+
+def _is_not_about_prefetch(record: logging.LogRecord) -> bool:
+    return "worker_disable_prefetch" not in str(record.msg)

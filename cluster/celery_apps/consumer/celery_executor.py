@@ -1,29 +1,27 @@
 """Celery's worker, as the session in its connector sees it: an executor whose tasks become messages on a link.
 
 Celery cannot be relied on to stop a task, because a pool may be unable to, or its main process may be busy. The
-connector therefore kills the process of a task that outlasts its interruption, and even Celery's main process if a task
-in it would outlast a lease that it needs.
+connector therefore kills the pool's process if a task outlasts its interruption. `guard.py` enforces the lease.
 """
 
 from __future__ import annotations
 
-import logging
 import math
 import os
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
 from heapq import nsmallest
-
-import psutil
 
 from quorate.cluster.celery_apps.consumer import links
 from quorate.cluster.celery_apps.consumer.prefetched import LANE, Delivery, Prefetched
+from quorate.cluster.celery_apps.consumer.programs import kill_pool_process, programs_of
 from quorate.cluster.celery_apps.consumer.run_counts import RunCounts
+from quorate.cluster.celery_apps.consumer.silence import Silence
 from quorate.cluster.values.celery_revocations import REVOKED
-from quorate.cluster.values.timings import KILL_AFTER_S
+from quorate.cluster.values.timings import KILL_AFTER_S, LEASE_MARGIN_S
 from quorate.cluster.values.workers.handler_patterns import HandlerNames
+from quorate.cluster.worker.worker import Worker
 from quorate.executor import (
     Capacity,
     ExecutorStatistics,
@@ -40,11 +38,9 @@ from quorate.executor import (
     Task,
     TaskPlace,
 )
-from quorate.executor.internal_api import RunningTask
+from quorate.executor.internal_api import RunningTask, is_suspended, kill_trees
 
 CELERY_EXITED = "the Celery worker has exited"
-
-_log = logging.getLogger(__name__)
 
 
 class CeleryExecutor:
@@ -52,9 +48,11 @@ class CeleryExecutor:
 
     Args:
         celery_pid: Celery's main process, which is the connector's parent.
+        start: Celery's settings.
         send: Sends a message to Celery without waiting.
+        guard: The link to the guard.
+        worker: Returns the worker that it belongs to.
         on_outcomes, on_capacity: As for an `Executor`.
-        on_acknowledged: Receives the keys of running tasks that must not be repeated.
     """
 
     failure: str | None = None
@@ -63,34 +61,45 @@ class CeleryExecutor:
     def __init__(
         self,
         celery_pid: int,
+        start: links.Start,
         send: Callable[[links.FromConnector], None],
+        guard: links.Link,
+        worker: Callable[[], Worker],
         *,
         on_outcomes: Callable[[list[Outcome]], None],
         on_capacity: Callable[[], None],
-        on_acknowledged: Callable[[list[int]], None],
         **_: object,
     ) -> None:
         self._celery_pid = celery_pid
+        self._start = start
         self._send = send
+        self._guard = guard
+        self._worker = worker
         self._on_outcomes = on_outcomes
         self._on_capacity = on_capacity
-        self._on_acknowledged = on_acknowledged
         self._changed = threading.Condition()  # never held during a callback, which takes the session's lock
         self._held = Prefetched()
         self._counts = RunCounts()
         self._concurrency = 0
         self._lease = 0, -math.inf
-        self._processes: dict[int, psutil.Process] = {}  # by ID; they notice if an ID is reused
+        self._heard_s = -math.inf  # when the node last sent something
+        self._owes_heard = False
+        self._silence = Silence(time.monotonic())
+        self._problem = ""
         self._is_closed = False
 
     # Celery's messages.
 
-    def receive(self, message: links.ToConnector) -> None:
+    def receive(self, message: links.ToSession) -> None:
         match message:
             case links.Started():
                 self._started(message)
             case links.Ended():
                 self._end([message])
+            case links.Heartbeat():
+                self._silence.end()
+            case links.Confirm(since_s=since_s):
+                self._confirm(since_s)
             case links.Retried(tag=tag, fault=fault):
                 with self._changed:
                     if (delivery := self._held.by_tag.get(tag)) is not None:
@@ -100,12 +109,13 @@ class CeleryExecutor:
                     self._change_room(message)
                 self._on_capacity()
 
-    def _change_room(self, message: links.ToConnector) -> None:
+    def _change_room(self, message: links.ToSession) -> None:
         match message:
-            case links.Consume(handlers=handlers):
-                self._held.consume(map(Handler.from_fields, handlers))
+            case links.Consume(handlers=handlers, order=order):
+                self._held.consume(map(Handler.from_fields, handlers), order)
             case links.Prefetch():
                 self._held.prefetch, self._concurrency = message.count, message.concurrency
+                self._held.counts_running = message.counts_running
             case links.Leave() | links.Close():
                 self._held.is_accepting = False
                 self._is_closed |= type(message) is links.Close
@@ -116,18 +126,26 @@ class CeleryExecutor:
                 return
             delivery.pid, delivery.started_s = message.pid, time.monotonic()
             self._counts.started(delivery)
-            self._remember_process(message.pid)
             if not message.is_acknowledged:
                 return
             self._held.acknowledge(delivery)
-        self._on_acknowledged([delivery.task.seq])
+        self._worker().acknowledged([delivery.task.seq])
         self._on_capacity()
 
-    def _remember_process(self, pid: int) -> None:
-        if pid not in self._processes or not self._processes[pid].is_running():
-            self._processes = {each: process for each, process in self._processes.items() if process.is_running()}
-            with suppress(psutil.Error):
-                self._processes[pid] = psutil.Process(pid)
+    def _confirm(self, since_s: float) -> None:
+        with self._changed:
+            if self._heard_s >= since_s:
+                self._send(links.Heard(self._heard_s))
+                return
+            has_asked, self._owes_heard = self._owes_heard, True
+        if not has_asked:
+            self._worker().echo()
+
+    def _hear(self, now: float) -> None:
+        self._heard_s = now
+        if self._owes_heard:
+            self._owes_heard = False
+            self._send(links.Heard(now))
 
     def _end(self, endings: Iterable[links.Ended]) -> None:
         outcomes, now = [], time.monotonic()
@@ -156,25 +174,40 @@ class CeleryExecutor:
         """Kill the processes whose tasks are overdue, and end the deliveries that Celery will not report."""
         now, is_celery_alive = time.monotonic(), os.getppid() == self._celery_pid
         with self._changed:
-            (lease, until_s), deliveries = self._lease, list(self._held.by_tag.values())
-            is_closed = self._is_closed
+            deliveries, is_closed = list(self._held.by_tag.values()), self._is_closed
+            if self._start.cancels_at_loss and now >= self._lease[1] - LEASE_MARGIN_S:
+                self._cancel_unacknowledged(now)
+        self._judge_silence(now, deliveries, is_celery_alive)
+        if not is_celery_alive and any(each.task.lease for each in deliveries):
+            kill_trees(programs_of(self._celery_pid, None))
         unreported = []
         for delivery in deliveries:
             is_in_celery = delivery.pid == self._celery_pid
             is_unreported = is_closed and not (is_in_celery and is_celery_alive)
-            has_lapsed = delivery.task.lease and (delivery.task.lease != lease or now >= until_s - KILL_AFTER_S)
-            if has_lapsed or is_unreported or (now >= delivery.kill_at_s and not is_in_celery):
-                self._kill(delivery)
+            if delivery.pid and not is_in_celery and (is_unreported or now >= delivery.kill_at_s):
+                kill_pool_process(self._celery_pid, delivery.pid, delivery.started_s)
             if is_unreported:
                 unreported.append(_unreported(delivery))
         self._end(unreported)
 
-    def _kill(self, delivery: Delivery) -> None:
-        if (process := self._processes.get(delivery.pid)) is not None and process.is_running():
-            if delivery.pid == os.getppid():
-                _log.critical("killing the worker: its lease is ending, and task %d has not stopped", delivery.task.key)
-            with suppress(psutil.Error):
-                process.kill()
+    def _cancel_unacknowledged(self, now: float) -> None:
+        running = (each for each in self._held.by_tag.values() if each.pid and each.kill_at_s == math.inf)
+        for each in (each for each in running if not each.is_acknowledged):
+            each.kill_at_s = now + KILL_AFTER_S
+            self._send(links.Stop([each.tag], interrupts=True, status=Status.LOST))
+
+    def _judge_silence(self, now: float, deliveries: Sequence[Delivery], is_celery_alive: bool) -> None:
+        """A shutdown or a task may occupy the main process for any time, unless that is suspended."""
+        is_busy = any(self._start.is_solo or each.pid == self._celery_pid for each in deliveries)
+        self._silence.advance(now)
+        if not is_celery_alive or ((is_busy or not self._held.is_accepting) and not is_suspended(self._celery_pid)):
+            self._silence.end()
+        if (problem := self._silence.problem) != self._problem:
+            with self._changed:
+                self._problem = problem
+                self._held.block(problem)
+            self._on_capacity()
+        self._worker().report_problem(problem, stays_away=self._silence.gives_up)
 
     # `WorkerExecutor`
 
@@ -199,8 +232,9 @@ class CeleryExecutor:
                 if (delivery := self._held.add(task, now)) is None:
                     refused.append(Outcome(task.seq, task.key, Status.RETURNED))
                 else:
-                    is_revoked = task.metadata == REVOKED
-                    self._send(links.Deliver(delivery.tag, task.handler, task.arguments, task.attempt, is_revoked))
+                    call = task.handler, task.arguments, task.attempt, task.metadata == REVOKED
+                    self._send(links.Deliver(delivery.tag, task.key, task.lease, now, *call))
+            self._hear(now)
         if refused:
             self._on_outcomes(refused)
         self._on_capacity()
@@ -209,7 +243,13 @@ class CeleryExecutor:
         raise AssertionError("none of the declared handlers has a check")
 
     def hold(self, lease: int, until_s: float) -> None:
-        self._lease = lease, until_s
+        with self._changed:
+            before, self._lease = self._lease, (lease, until_s)
+            if before[0] != lease:  # that session has been closed
+                self._guard.send(links.Lease(before[0], -math.inf))
+            if before != self._lease:
+                self._guard.send(links.Lease(lease, until_s))
+            self._hear(time.monotonic())
 
     def tune(self, limits: Limits) -> None:
         with self._changed:

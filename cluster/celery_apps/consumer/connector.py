@@ -1,7 +1,8 @@
-"""The connector program. Its arguments are the ID of Celery's main process and the descriptor of the *door*.
+"""The connector program. Its arguments are the ID of Celery's main process, and the descriptors of two sockets.
 
-The door is a socket over which Celery passes one end of each new link. The connector finds the cluster in its
-environment, as a `Client` does. It exits when Celery has closed the door or has died, and its sessions have ended.
+Over the first, the *door*, Celery passes one end of each new link. The second is Celery's link to the guard, which the
+connector forks. The connector finds the cluster in its environment, as a `Client` does. It exits when Celery has closed
+the door or has died, and its sessions have ended.
 """
 
 from __future__ import annotations
@@ -19,10 +20,15 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import NamedTuple
+
+import psutil
 
 from quorate.cluster.celery_apps.consumer import links
 from quorate.cluster.celery_apps.consumer.celery_executor import CeleryExecutor
+from quorate.cluster.celery_apps.consumer.guard import Guard
 from quorate.cluster.celery_apps.consumer.links import Link
+from quorate.cluster.celery_apps.consumer.programs import kill_celery
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.client.broadcasts import Broadcasts, Listener
 from quorate.cluster.values.broadcasts import Broadcast
@@ -44,10 +50,15 @@ UNREAD_LOGS_MAX = 1000  # while Celery has this many unread messages, log lines 
 _log = logging.getLogger(__name__)
 
 
+class GuardProcess(NamedTuple):
+    pid: int
+    link: Link
+
+
 class Session(logging.Handler):
     """One run of Celery's consumer. It also passes the connector's log to Celery's."""
 
-    def __init__(self, celery_pid: int, link: Link, start: links.Start) -> None:
+    def __init__(self, celery_pid: int, link: Link, guard: Link, start: links.Start) -> None:
         super().__init__()
         self.has_ended = self.has_lost_outcomes = False
         self._link = link
@@ -56,19 +67,20 @@ class Session(logging.Handler):
         addresses, access = api_access("", "", "", "")
         nodes = NodeList(",".join(addresses), access or Access(), insecure=True)  # api_access checks
         nodes.shuffle()
-        new_executor = partial(self._new_executor, celery_pid)
+        new_executor = partial(self._new_executor, celery_pid, start, guard)
         self._worker = Worker(start.name, nodes, access or Access(), new_executor)
         self.receive(start.consume)
         self.receive(start.prefetch)
         _spawn("to-celery", self._send_all)
         _spawn("session", self._run)
 
-    def _new_executor(self, celery_pid: int, **callbacks: Callable[..., None]) -> CeleryExecutor:
-        callbacks["on_acknowledged"] = lambda keys: self._worker.acknowledged(keys)
-        self.executor = CeleryExecutor(celery_pid, self._unsent.put, **callbacks)
+    def _new_executor(
+        self, celery_pid: int, start: links.Start, guard: Link, **callbacks: Callable[..., None]
+    ) -> CeleryExecutor:
+        self.executor = CeleryExecutor(celery_pid, start, self._unsent.put, guard, lambda: self._worker, **callbacks)
         return self.executor
 
-    def receive(self, message: links.ToConnector) -> None:
+    def receive(self, message: links.ToSession) -> None:
         self.executor.receive(message)
         if isinstance(message, links.Leave | links.Close):
             self._is_leaving.set()
@@ -143,8 +155,9 @@ class Publisher:
 class Connector:
     """Serves each link in a thread of its own."""
 
-    def __init__(self, celery_pid: int, door: socket.socket) -> None:
+    def __init__(self, celery_pid: int, door: socket.socket, guard: GuardProcess) -> None:
         self._celery_pid = celery_pid
+        self._guard = guard
         self._broadcasts = Broadcasts("")
         self._publisher = Publisher(self._broadcasts)
         self._links: dict[Link, threading.Thread] = {}
@@ -167,6 +180,9 @@ class Connector:
         return int(any(each.has_lost_outcomes for each in self._sessions))
 
     def _supervise(self) -> None:
+        has_lost_guard = os.waitid(os.P_PID, self._guard.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+        if has_lost_guard and os.getppid() == self._celery_pid:
+            kill_celery(psutil.Process(self._celery_pid), (), "the process that enforces its lease has exited")
         for session in self._sessions:
             session.executor.supervise()
 
@@ -212,7 +228,7 @@ class Connector:
 
     def _start(self, link: Link, start: links.Start) -> Session | None:
         try:
-            session = Session(self._celery_pid, link, start)
+            session = Session(self._celery_pid, link, self._guard.link, start)
         except (QuorateError, ExecutorError) as error:
             link.send(links.Failed(str(error)))
             return None
@@ -250,14 +266,30 @@ def _exit_after_failure(failure: threading.ExceptHookArgs) -> None:
     os._exit(1)
 
 
-def main(celery_pid: int, door: int) -> None:
+def _fork_guard(celery_pid: int, door: int, from_celery: int) -> GuardProcess:
+    (own, its), connector_pid = socket.socketpair(), os.getpid()
+    with its, socket.socket(fileno=from_celery) as celery_end:
+        if pid := os.fork():
+            return GuardProcess(pid, Link(own))
+        try:
+            own.close()
+            os.close(door)
+            Guard(celery_pid, connector_pid, Link(celery_end), Link(its)).run()
+        except Exception:
+            _log.exception("the guard of the worker's lease has failed")
+        finally:
+            os._exit(0)
+
+
+def main(celery_pid: int, door: int, guard_link: int) -> None:
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGQUIT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)  # sent to a process group, they are meant for Celery
+    guard = _fork_guard(celery_pid, door, guard_link)
     threading.excepthook = _exit_after_failure
     logging.root.setLevel(logging.INFO)
     door_end = socket.socket(fileno=door)
     door_end.settimeout(None)
-    os._exit(Connector(celery_pid, door_end).run())  # its threads may be waiting in gRPC
+    os._exit(Connector(celery_pid, door_end, guard).run())  # its threads may be waiting in gRPC
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ from functools import cached_property
 
 from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.consumer import links
-from quorate.cluster.celery_apps.consumer.links import Link
+from quorate.cluster.celery_apps.consumer.links import GuardLink, Link
 from quorate.cluster.clocks import polling
 from quorate.cluster.values.broadcasts import Broadcast
 from quorate.cluster.values.errors import Unavailable
@@ -29,13 +29,21 @@ _running: list[ConnectorProcess] = []  # more than one only if a test runs sever
 
 
 class ConnectorProcess:
-    """A connector from `start` until `stop`. Celery's pool processes inherit this object."""
+    """A connector from `start` until `stop`. Celery's pool processes inherit this object.
+
+    Attributes:
+        guard: The link to the guard.
+        has_connected: Set this once it has opened a session.
+    """
 
     def __init__(self, broker: Broker) -> None:
         self.broker = broker
         self._pid = os.getpid()
         self._process: subprocess.Popen[bytes] | None = None
         self._door, self._its_door = socket.socketpair()
+        own_end, self._guards_end = socket.socketpair()
+        self.guard = GuardLink(own_end)
+        self.has_connected = False
 
     @property
     def is_own(self) -> bool:
@@ -48,11 +56,11 @@ class ConnectorProcess:
         broker.broadcasts  # noqa: B018 - validates them
         values = {"api": broker.addresses, **asdict(broker.credentials)}
         environment = os.environ | {f"QUORATE_{name.upper()}": value for name, value in values.items() if value}
-        with self._its_door as door:
-            command = [sys.executable, "-P", "-m", PROGRAM, str(self._pid), str(door.fileno())]
-            self._process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, pass_fds=[door.fileno()], env=environment
-            )
+        environment.pop(links.RUNNER_VARIABLE, None)  # left by an earlier worker in this process
+        with self._its_door, self._guards_end:
+            passed = self._its_door.fileno(), self._guards_end.fileno()
+            command = [sys.executable, "-P", "-m", PROGRAM, *map(str, (self._pid, *passed))]
+            self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, pass_fds=passed, env=environment)
         _running.append(self)
 
     def stop(self, is_urgent: Callable[[], bool]) -> bool:
@@ -71,6 +79,8 @@ class ConnectorProcess:
             if self._process.poll() is not None or (is_urgent() and time.monotonic() >= urgent_until_s):
                 break
         self._outbox.close()
+        if self._process.returncode is not None:
+            self.guard.close()
         return self._process.returncode == 0
 
     def open_link(self) -> Link:

@@ -10,19 +10,22 @@ import logging
 from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from celery import states
+from celery.concurrency import solo
 from celery.exceptions import NotRegistered, Reject, WorkerTerminate
 from celery.worker import state
 
 from quorate.cluster.celery_apps.consumer import links
 from quorate.cluster.celery_apps.consumer.declarations import declarations
-from quorate.cluster.celery_apps.consumer.links import Deliver, Ended, Link
-from quorate.cluster.celery_apps.consumer.requests import FollowedRequest, failure, requeued
+from quorate.cluster.celery_apps.consumer.links import Deliver, Ended, GuardLink, Link
+from quorate.cluster.celery_apps.consumer.requests import FollowedRequest, Outlets, failure, requeued
+from quorate.cluster.celery_apps.consumer.silence import HEARTBEAT_S
+from quorate.cluster.celery_apps.consumer.start_gate import StartGate, pool_size
 from quorate.cluster.celery_apps.endings import report_ending
-from quorate.cluster.celery_apps.messages import IS_DUPLICATE, QUEUE, REVOCATION, Message, split_handler, unpack
+from quorate.cluster.celery_apps.messages import IS_DUPLICATE, QUEUE, REVOCATION, Message, eta_of, split_handler, unpack
 from quorate.cluster.celery_apps.task_runs import QueuedTask
 from quorate.cluster.values.celery_endings import ENDED, RECORDED
 from quorate.cluster.values.task import CELERY_MESSAGE
@@ -55,35 +58,48 @@ class Deliveries:
         is_ready: Whether the session has been opened.
     """
 
-    def __init__(self, consumer: Any, link: Link, tasks: Mapping[str, Handler]) -> None:
+    def __init__(self, consumer: Any, link: Link, guard: GuardLink, tasks: Mapping[str, Handler]) -> None:
         self.link = link
         self.is_ready = self._is_leaving = False
         self._consumer = consumer
         self._channel = consumer.task_consumer.channel
-        self._transport = consumer.connection.transport
+        self._broker = consumer.connection.transport.broker
         self._tasks = tasks
-        self._queues = {queue.name for queue in consumer.task_consumer.queues}
+        self._queues = [self._broker.qualify(queue.name) for queue in consumer.task_consumer.queues]
         self._undelivered: deque[Deliver] = deque()
         self._open: dict[int, _Delivery] = {}  # by tag
-        link.send(links.Start(consumer.hostname, self._consume(), self._prefetch()))
+        self._gate = StartGate(consumer.pool, link.send)
+        self._outlets = Outlets(consumer.pool, self._gate, link, guard, self._end)
+        is_solo = isinstance(consumer.pool, solo.TaskPool)
+        cancels = consumer.app.conf.worker_cancel_long_running_tasks_on_connection_loss
+        link.send(links.Start(consumer.hostname, self._consume(), self._prefetch(), is_solo, bool(cancels)))
+        self._heartbeats = consumer.timer.call_repeatedly(HEARTBEAT_S, self.beat)
+
+    def beat(self) -> None:
+        self.link.send(links.Heartbeat())
 
     def _consume(self) -> links.Consume:
-        return links.Consume([each.to_fields() for each in declarations(self._queues, self._tasks)])
+        order = {"priority": self._queues, "sorted": sorted(self._queues)}.get(self._broker.queue_order, [])
+        return links.Consume([each.to_fields() for each in declarations(self._queues, self._tasks)], order)
 
     def _prefetch(self) -> links.Prefetch:
-        return links.Prefetch(self._channel.qos.prefetch_count, self._consumer.pool.num_processes or 0)
+        consumer = self._consumer
+        size = pool_size(consumer.pool)
+        if consumer.app.conf.get("worker_disable_prefetch"):  # new in Celery 5.6
+            return links.Prefetch(getattr(consumer.controller, "max_concurrency", None) or size, size, True)
+        return links.Prefetch(self._channel.qos.prefetch_count, size, False)
 
     # Calls of the channel.
 
     def consume(self, queue: str) -> None:
-        if queue not in self._queues:
-            self._queues.add(queue)
+        if (queue := self._broker.qualify(queue)) not in self._queues:
+            self._queues.append(queue)
             self.link.send(self._consume())
 
     def cancel(self, queue: str) -> None:
         """Stop consuming a queue, and hand back its messages that have not started."""
-        if not self._is_leaving:
-            self._queues.discard(queue)
+        if not self._is_leaving and (queue := self._broker.qualify(queue)) in self._queues:
+            self._queues.remove(queue)
             self.link.send(self._consume())
             self._stop([tag for tag, run in self._runs() if split_handler(run.handler)[1] == queue], interrupts=False)
 
@@ -111,15 +127,15 @@ class Deliveries:
 
     def _end(self, ended: Ended) -> None:
         if (delivery := self._open.pop(ended.tag, None)) is not None:
-            self.link.send(ended)
             if delivery.request is not None:
                 delivery.request.release()
+            self.link.send(ended)
 
     # Celery's signals, and its shutdown.
 
     def received(self, request: Any) -> None:
-        if (delivery := self._open.get(tag := request.message.delivery_tag)) is not None:
-            delivery.request = FollowedRequest(tag, request, self._consumer.pool, self.link.send, self._end)
+        if (delivery := self._open.get(request.message.delivery_tag)) is not None:
+            delivery.request = FollowedRequest(delivery.run, request, self._outlets)
 
     def revoked(self, context: Any, *, is_expired: bool) -> None:
         """Celery has discarded a message, or is terminating its task."""
@@ -134,12 +150,14 @@ class Deliveries:
     def leave(self) -> None:
         """Take no more messages, and hand back those that have not started."""
         self._is_leaving = True
+        self._heartbeats.cancel()
         self.link.send(links.Leave())
         self._stop([tag for tag, _ in self._runs()], interrupts=False)
 
     def close(self) -> None:
         """Hand back what the stopped pool has left, as closing a channel does."""
         self._is_leaving = True
+        self._heartbeats.cancel()
         while links.readable([self.link], 0) and self._read_last():
             pass
         self._stop([tag for tag, _ in self._runs()], interrupts=False)
@@ -164,8 +182,11 @@ class Deliveries:
             match message:
                 case Deliver():
                     self._undelivered.append(message)
-                case links.Stop(tags=tags, interrupts=interrupts):
-                    self._stop(tags, interrupts=interrupts)
+                    self._gate.heard_s = message.heard_s
+                case links.Heard(at_s=at_s):
+                    self._gate.heard_s = at_s
+                case links.Stop(tags=tags, interrupts=interrupts, status=status):
+                    self._stop(tags, interrupts=interrupts, status=status)
                 case links.Ready():
                     self.is_ready = True
                 case links.Log(level=level, text=text):
@@ -179,23 +200,26 @@ class Deliveries:
     def _runs(self) -> list[tuple[int, Deliver]]:
         return [(run.tag, run) for run in (*self._undelivered, *(each.run for each in list(self._open.values())))]
 
-    def _stop(self, tags: Iterable[int], *, interrupts: bool) -> None:
+    def _stop(self, tags: Iterable[int], *, interrupts: bool, status: Status = Status.CANCELLED) -> None:
         undelivered = {run.tag: run for run in self._undelivered}
         for tag in tags:
             if undelivered.pop(tag, None) is not None:
                 self.link.send(Ended(tag, Status.RETURNED))
             elif (delivery := self._open.get(tag)) is not None and delivery.request is not None:
-                delivery.request.stop(interrupts=interrupts)
+                delivery.request.stop(status if interrupts else None)
         self._undelivered = deque(undelivered.values())
 
-    @property
-    def has_waiting(self) -> bool:
-        """Whether a message is waiting for `deliver_next`."""
-        return bool(self._undelivered)
+    def deliver_next(self) -> bool:
+        """Pass one request to the pool or one message to Celery, if there is any. The solo pool runs the task now."""
+        if (request := self._gate.take()) is not None:
+            self._consumer.controller._process_task(request)
+        elif self._undelivered:
+            self._pass_on(self._undelivered.popleft())
+        else:
+            return False
+        return True
 
-    def deliver_next(self) -> None:
-        """Pass one message to Celery. The solo pool runs its task before this returns."""
-        run = self._undelivered.popleft()
+    def _pass_on(self, run: Deliver) -> None:
         task, queue = split_handler(run.handler)
         if self._is_leaving or (queue and queue not in self._queues):
             self.link.send(Ended(run.tag, Status.RETURNED))
@@ -209,7 +233,7 @@ class Deliveries:
         if message is None:
             self.link.send(Ended(run.tag, Status.DONE))
         else:
-            self._deliver(run, queue, message)
+            self._deliver(run, self._broker.queue_of(run.handler), message)
 
     def _message_in(self, run: Deliver, task: str, queue: str) -> Message | None:
         """Return the message for Celery, or carry out one of Quorate's own tasks and return None."""
@@ -228,7 +252,7 @@ class Deliveries:
         headers, properties = message["headers"], message["properties"]
         if properties.get(IS_DUPLICATE) and self._queued(message, queue).state(headers["id"]) in states.READY_STATES:
             return None  # the original had the same ID, and keeps its result
-        if headers.get("eta") and _is_far_off(headers["eta"]):
+        if (eta := eta_of(message)) and eta > datetime.now(UTC) + CLOCK_ERROR:
             headers["eta"] = None
         properties |= {"delivery_tag": run.tag, QUEUE: queue}
         properties["delivery_info"]["redelivered"] = run.attempt > 1
@@ -236,7 +260,7 @@ class Deliveries:
 
     def _queued(self, message: Message, queue: str) -> QueuedTask:
         task = self._consumer.app.tasks[message["headers"]["task"]]
-        return QueuedTask(self._consumer.controller, self._transport.broker, task, queue, Guarantee.AT_LEAST_ONCE)
+        return QueuedTask(self._consumer.controller, self._broker, task, queue, Guarantee.AT_LEAST_ONCE)
 
     def _deliver(self, run: Deliver, queue: str, message: Message) -> None:
         task_id = message["headers"]["id"]
@@ -262,7 +286,3 @@ def _decoding_error(message: Any) -> Exception | None:
     except Exception as error:
         return error
     return None
-
-
-def _is_far_off(eta: str) -> bool:
-    return datetime.fromisoformat(eta).astimezone() > datetime.now().astimezone() + CLOCK_ERROR

@@ -1,7 +1,8 @@
 """A *link* is a local socket between a Celery worker and its connector. Each frame is a length and a msgpack message.
 
-A link has one purpose: a session's tasks (it starts with `Start`), one connection's subscriptions, or broadcasts to
-publish. Both ends are the same installation, so these messages need no version. A *tag* numbers a delivery.
+A link has one purpose: a session's tasks (it starts with `Start`), one connection's subscriptions, broadcasts to
+publish, or news for the guard. Both ends are the same installation, so these messages need no version. A *tag* numbers
+a delivery, and times are those of the machine's monotonic clock.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ import struct
 import threading
 from collections import deque
 from collections.abc import Iterable
+from contextlib import closing, suppress
 from typing import Any
 
 import msgspec
@@ -21,6 +23,7 @@ from quorate.cluster.values.broadcasts import Broadcast
 from quorate.executor import Fault, Status
 
 RECEIVE_BYTES = 1 << 18
+RUNNER_VARIABLE = "_QUORATE_CELERY_RUNNER"  # see `programs.py`
 _LENGTH = struct.Struct("!I")
 
 
@@ -29,24 +32,53 @@ class _Message(msgspec.Struct, array_like=True, frozen=True, tag=True):
 
 
 class Consume(_Message, frozen=True):
-    """The declarations for the queues that Celery consumes now, each from `Handler.to_fields`."""
+    """The declarations for the queues that Celery consumes now, each from `Handler.to_fields`.
+
+    `order` has the queues in the order in which to empty them, or none if they share the worker.
+    """
 
     handlers: list[list[Any]]
+    order: list[str]
 
 
 class Prefetch(_Message, frozen=True):
-    """Celery's limit on unacknowledged messages, which is 0 for none, and the size of its pool."""
+    """Celery's limit on unacknowledged messages, which is 0 for none, and the size of its pool.
+
+    With `counts_running`, the limit applies to acknowledged messages too.
+    """
 
     count: int
     concurrency: int
+    counts_running: bool
 
 
 class Start(_Message, frozen=True):
-    """Opens a session, which `Ready` confirms."""
+    """Opens a session, which `Ready` confirms.
+
+    Attributes:
+        is_solo: Whether the pool runs its tasks in the event loop.
+        cancels_at_loss: Celery's `worker_cancel_long_running_tasks_on_connection_loss`.
+    """
 
     name: str
     consume: Consume
     prefetch: Prefetch
+    is_solo: bool
+    cancels_at_loss: bool
+
+
+class Heartbeat(_Message, frozen=True):
+    pass
+
+
+class Confirm(_Message, frozen=True):
+    """Asks for a `Heard`, as soon as the node has sent something at `since_s` or later."""
+
+    since_s: float
+
+
+class Heard(_Message, frozen=True):
+    at_s: float
 
 
 class Started(_Message, frozen=True):
@@ -108,7 +140,12 @@ class Log(_Message, frozen=True):
 
 
 class Deliver(_Message, frozen=True):
+    """A message that has arrived at `heard_s`. `lease` is the session whose lease its run needs, or 0."""
+
     tag: int
+    key: int
+    lease: int
+    heard_s: float
     handler: str
     arguments: bytes
     attempt: int
@@ -116,15 +153,41 @@ class Deliver(_Message, frozen=True):
 
 
 class Stop(_Message, frozen=True):
-    """Asks for these deliveries back unless they have started. With `interrupts`, those that have are interrupted."""
+    """Asks for these deliveries back unless they have started. With `interrupts`, those that have are interrupted.
+
+    They then end with `status`.
+    """
 
     tags: list[int]
     interrupts: bool
+    status: Status = Status.CANCELLED
 
 
-ToConnector = Start | Consume | Prefetch | Started | Retried | Ended | Leave | Close | Subscribe | Carry
-FromConnector = Ready | Failed | Log | Deliver | Stop | Carry
-_decode = msgspec.msgpack.Decoder(ToConnector | FromConnector).decode
+class Watch(_Message, frozen=True):
+    """Tells the guard which process to kill for a run. That is Celery's own until the pool has named another."""
+
+    lease: int
+    tag: int
+    key: int
+    pid: int
+
+
+class Release(_Message, frozen=True):
+    """A watched run has ended, or, from the guard, is being killed."""
+
+    lease: int
+    tag: int
+
+
+class Lease(_Message, frozen=True):
+    number: int
+    until_s: float
+
+
+ToSession = Consume | Prefetch | Heartbeat | Confirm | Started | Retried | Ended | Leave | Close
+FromConnector = Ready | Failed | Log | Heard | Deliver | Stop | Carry
+Message = Start | ToSession | Subscribe | FromConnector | Watch | Release | Lease
+_decode = msgspec.msgpack.Decoder(Message).decode
 
 
 class Link:
@@ -141,7 +204,7 @@ class Link:
         self._sending = threading.RLock()
         self._is_sending = False
 
-    def send(self, message: ToConnector | FromConnector) -> None:
+    def send(self, message: Message) -> None:
         """Send a message, or drop it if the link has ended, which its reader learns. A forked child sends nothing."""
         if os.getpid() != self._pid:
             return
@@ -157,7 +220,7 @@ class Link:
                 finally:
                     self._is_sending = False
 
-    def read(self) -> list[ToConnector | FromConnector]:
+    def read(self) -> list[Message]:
         """Wait for data, and return the messages that it completes. Raises `OSError` once the link has ended."""
         if not (data := self._socket.recv(RECEIVE_BYTES)):
             raise ConnectionResetError("the link between Celery and its connector has ended")
@@ -171,9 +234,40 @@ class Link:
         del unread[:start]
         return messages
 
+    def stop_sending(self) -> None:
+        """End the link for its reader, although other processes may have inherited this end."""
+        self._socket.shutdown(socket.SHUT_WR)
+
     def stop_reading(self) -> None:
         """Let `read` end after the data that has arrived, although other processes may have inherited the other end."""
         self._socket.shutdown(socket.SHUT_RD)
+
+
+class GuardLink:
+    """Celery's end of its link to the guard. Thread-safe."""
+
+    def __init__(self, end: socket.socket) -> None:
+        self._link = Link(end)
+        self._killed: set[Message] = set()
+        self._reading = threading.Lock()
+
+    def watch(self, run: Deliver, pid: int) -> None:
+        self._link.send(Watch(run.lease, run.tag, run.key, pid))
+
+    def release(self, run: Deliver) -> None:
+        self._killed.discard(message := Release(run.lease, run.tag))
+        self._link.send(message)
+
+    def has_killed(self, run: Deliver) -> bool:
+        """Return whether the guard has announced that it kills the run's process, which it does beforehand."""
+        with self._reading, suppress(OSError, ValueError):  # the link has ended, or is closed
+            while readable([self._link], 0):
+                self._killed.update(self._link.read())
+        return Release(run.lease, run.tag) in self._killed
+
+    def close(self) -> None:
+        with suppress(OSError), closing(self._link):
+            self._link.stop_sending()
 
 
 def readable(links: Iterable[Link], timeout_s: float | None) -> list[Link]:

@@ -49,6 +49,7 @@ class Prefetched:
     Attributes:
         by_tag, by_key: The deliveries that have not ended.
         prefetch: Celery's prefetch count.
+        counts_running: Whether acknowledged messages count against it too.
         is_accepting: False once Celery is shutting down.
         mean_s: The mean run time by handler, which the caller updates.
     """
@@ -57,9 +58,12 @@ class Prefetched:
         self.by_tag: dict[int, Delivery] = {}
         self.by_key: dict[int, Delivery] = {}
         self.prefetch = 0
+        self.counts_running = False
         self.is_accepting = True
         self.mean_s: dict[str, float] = {}
         self._consumed = ByHandler[Handler]()
+        self._ranks: dict[str, int] = {}  # by queue
+        self._blocker: Obstacle | None = None
         self._limits = Limits()
         self._revision = 0
         self._tags = count(1)
@@ -67,12 +71,19 @@ class Prefetched:
         self._acknowledged = 0
         self._buckets: dict[str, tuple[float, float]] = {}  # by handler, its tokens and when they were counted
 
-    def consume(self, handlers: Iterable[Handler]) -> None:
+    def consume(self, handlers: Iterable[Handler], order: Iterable[str] = ()) -> None:
+        """Replace the declarations. `order` has the queues to empty one after the other."""
+        self._ranks = {queue: rank for rank, queue in enumerate(order)}
         self._consumed = ByHandler({each.name: each for each in handlers})
         self._revision += 1
 
     def tune(self, limits: Limits) -> None:
         self._limits = limits
+        self._revision += 1
+
+    def block(self, why: str) -> None:
+        """Leave no room for this reason, or for "" have room again."""
+        self._blocker = Obstacle(ObstacleKind.FAILING_WORKERS, detail=why) if why else None
         self._revision += 1
 
     def declarations(self) -> dict[str, Handler]:
@@ -111,7 +122,8 @@ class Prefetched:
         return {name: (self._held[name] - count, count) for name, count in running.items()}
 
     def capacity(self, now: float) -> Capacity:
-        held, slots = len(self.by_tag), (self.prefetch or UNLIMITED_PREFETCH) + self._acknowledged
+        held = len(self.by_tag)
+        slots = (self.prefetch or UNLIMITED_PREFETCH) + (0 if self.counts_running else self._acknowledged)
         loads: dict[Hashable, int] = {name: tasks * SLOT for name, tasks in self._held.items()}
         loads[(LANE,)] = held * SLOT
         tokens = {name: int(found) for name in self._buckets if (found := self._tokens(name, now)) is not None}
@@ -127,7 +139,17 @@ class Prefetched:
             limits.append(((LANE,), Obstacle(ObstacleKind.LANE_LIMIT, lane_limit, LANE.value)))
         rate = self._rate(handler)
         burst = None if rate is None else int(_bucket_size(rate.limit))
-        return Profile((handler, kind), _POOL, LANE, self.mean_s.get(handler), limits=limits, rate=rate, burst=burst)
+        return Profile(
+            (handler, kind),
+            _POOL,
+            LANE,
+            self.mean_s.get(handler),
+            limits=limits,
+            rate=rate,
+            burst=burst,
+            blocker=self._blocker,
+            rank=self._ranks.get(handler.partition("@")[2], 0),
+        )
 
     def _own_limits(self, handler: str, declared: Handler) -> list[Obstacle]:
         tuned = (self._limits.handlers or {}).get(handler)

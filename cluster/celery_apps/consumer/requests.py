@@ -8,23 +8,29 @@ from __future__ import annotations
 
 import os
 import signal
-import threading
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
-from importlib import import_module
 from typing import Any
 
+from billiard.einfo import ExceptionInfo
 from celery import exceptions
 from celery.concurrency import thread
 from celery.worker import state
 
+from quorate.cluster.celery_apps.consumer import links
 from quorate.cluster.celery_apps.consumer.declarations import has_own_strategy
-from quorate.cluster.celery_apps.consumer.links import Ended, Started
+from quorate.cluster.celery_apps.consumer.links import Ended, GuardLink, Link
+from quorate.cluster.celery_apps.consumer.programs import programs_of
+from quorate.cluster.celery_apps.consumer.start_gate import StartGate
 from quorate.cluster.celery_apps.messages import OPTIONS
+from quorate.cluster.celery_apps.publishing import lost_request
 from quorate.cluster.values.celery_endings import RECORDED
 from quorate.executor import Fault, Guarantee, RetryLater, Status
-from quorate.executor.internal_api import TRACEBACK_CHARS_MAX, class_names, utf8_safe
+from quorate.executor.internal_api import TRACEBACK_CHARS_MAX, class_names, kill_trees, utf8_safe
+
+SETTLING_EVENTS = frozenset({"task-retried", "task-succeeded"})
 
 
 def failure(tag: int, error: BaseException, traceback: str | None = None) -> Ended:
@@ -49,31 +55,33 @@ def _describe(error: BaseException) -> str:
         return type(error).__name__
 
 
-def _queues_in_process(pool: Any) -> bool:
-    """Return whether the pool has a queue of its own, but calls `on_accepted` where an exception prevents the task."""
-    return bool(pool.is_green) or isinstance(pool, thread.TaskPool)
+@dataclass(frozen=True, slots=True)
+class Outlets:
+    """Where a session's requests go. `end` reports to the connector, and ignores all calls for a tag but the first."""
+
+    pool: Any
+    gate: StartGate
+    connector: Link
+    guard: GuardLink
+    end: Callable[[Ended], None]
 
 
 class FollowedRequest:
-    """`started` and `end` report to the connector. `end` ignores all calls but the first.
+    """The request for the message `run`.
 
     Attributes:
         is_submitted: Whether it has been passed to the pool. A task's own `Strategy` may never do that.
         is_revoked: Whether Celery has been told to terminate the running task.
     """
 
-    def __init__(
-        self, tag: int, request: Any, pool: Any, started: Callable[[Started], None], end: Callable[[Ended], None]
-    ) -> None:
-        self.is_revoked = False
-        self._tag = tag
+    def __init__(self, run: links.Deliver, request: Any, outlets: Outlets) -> None:
+        self.is_submitted = self.is_revoked = False
+        self._run = run
         self._request = request
-        self._pool = pool
-        self._started = started
-        self._end = end
-        self._gate = threading.RLock()  # decides between a start and a withdrawal; a signal handler may withdraw
-        self._has_passed_gate = False
-        self.is_submitted = self._is_withdrawn = self._is_stopped = self._is_requeued = False
+        self._outlets = outlets
+        self._stopped_as: Status | None = None  # once it has been interrupted
+        self._last_event = ""
+        self._is_withdrawn = self._is_requeued = self._has_returned = self._has_ended = False
         for name, wrapper in self._wrappers().items():
             setattr(request, name, partial(wrapper, getattr(request, name)))
 
@@ -85,6 +93,7 @@ class FollowedRequest:
             "on_failure": self._on_failure,
             "on_timeout": self._on_timeout,
             "reject": self._reject,
+            "send_event": self._send_event,
         }
 
     @property
@@ -92,97 +101,153 @@ class FollowedRequest:
         return self._request.time_start is not None
 
     def release(self) -> None:
-        """Break the reference cycles, because Celery keeps requests in weak sets."""
+        """Clean up before the end is reported. That includes the reference cycles, as Celery has requests in weak sets."""
+        self._has_ended, run = True, self._run
+        if run.lease and self.is_submitted:
+            if not self._has_returned:
+                kill_trees(self._programs())
+            self._outlets.guard.release(run)
+        self._outlets.gate.leave(self._request)
         for name in () if self._is_withdrawn else self._wrappers():
             vars(self._request).pop(name, None)
 
-    def stop(self, *, interrupts: bool) -> None:
-        """Hand the task back if it can still be kept from starting, and otherwise interrupt it if asked to."""
-        with self._gate:
-            self._is_withdrawn = not (self._has_passed_gate or has_own_strategy(self._request.task))
+    def stop(self, status: Status | None) -> None:
+        """Hand the task back if it has not reached the pool. Otherwise, given a `status`, interrupt it."""
+        self._is_withdrawn = not (self.is_submitted or has_own_strategy(self._request.task))
         if self._is_withdrawn:
             state.task_ready(self._request)
-            self._end(Ended(self._tag, Status.RETURNED))
-        elif interrupts:
-            self._is_stopped = True
+            self._outlets.end(Ended(self._run.tag, Status.RETURNED))
+        elif status is not None:
+            self._stopped_as = status
             self._interrupt()
 
     def _interrupt(self) -> None:
+        """Kill the programs last, or the task would take their death for an error of its own."""
         if self.has_started:
             with suppress(NotImplementedError):  # the thread pool
-                self._pool.terminate_job(self._request.worker_pid, signal.SIGTERM)
+                programs = self._programs()
+                self._outlets.pool.terminate_job(self._request.worker_pid, signal.SIGTERM)
+                kill_trees(programs)
+
+    def _programs(self) -> list[Any]:
+        """Return the task's programs, unless it runs in a thread, whose programs are not told apart from the others."""
+        runner = self._request.worker_pid
+        return [] if runner in (None, os.getpid()) else programs_of(os.getpid(), runner)
+
+    def _watch(self, pid: int) -> None:
+        if self._run.lease:
+            self._outlets.guard.watch(self._run, pid)
 
     # The wrappers, which get the request's own method first.
 
     def _execute_using_pool(self, execute: Callable[..., Any], *args: Any, **options: Any) -> Any:
-        if self._is_withdrawn or not (_queues_in_process(self._pool) or self._pass_gate()):
+        if not (self._is_withdrawn or self._outlets.gate.enter(self._request)):
+            return None
+        self.is_submitted = True  # first, because a signal handler may call `stop` at any moment
+        if self._is_withdrawn:
             state.task_ready(self._request)
             raise exceptions.TaskRevokedError(self._request.id)  # frees its slot
-        self.is_submitted = True
-        return execute(*args, **options)
+        self._watch(os.getpid())
+        try:
+            job = execute(*args, **options)
+        except Exception as error:
+            self._left_pool(error)
+            raise
+        if isinstance(job, thread.ApplyResult):
+            job.f.add_done_callback(lambda done: None if done.cancelled() else self._left_pool(done.exception()))
+        elif self._outlets.pool.is_green and job is not None:  # the eventlet pool returns nothing
+            job.link(lambda done: self._left_pool(done.exception))
+        return job
 
-    def _pass_gate(self) -> bool:
-        with self._gate:
-            self._has_passed_gate = not self._is_withdrawn
-            return self._has_passed_gate
+    def _left_pool(self, cause: object) -> None:
+        """Report a lost worker, as the prefork pool would, if a pool has ended the task without any outcome."""
+        if self._has_ended:
+            return
+        if self.is_revoked or isinstance(cause, exceptions.TaskRevokedError):
+            self._was_interrupted()
+        else:
+            try:
+                raise exceptions.WorkerLostError(repr(cause))
+            except exceptions.WorkerLostError:
+                self._request.on_failure(ExceptionInfo())
 
     def _on_accepted(self, on_accepted: Callable[..., Any], pid: int, *args: Any, **options: Any) -> None:
-        if _queues_in_process(self._pool) and (self._is_withdrawn or self._request.revoked() or not self._pass_gate()):
-            raise import_module("greenlet").GreenletExit if self._pool.is_green else exceptions.TaskRevokedError
-        task = self._request.task
+        task, process = self._request.task, os.getpid() if self._outlets.pool.is_green else pid
         is_repeatable = (
             task.acks_late or (getattr(task, OPTIONS, None) or {}).get("guarantee") == Guarantee.AT_LEAST_ONCE
         )
-        self._started(Started(self._tag, os.getpid() if self._pool.is_green else pid, not is_repeatable))
+        self._watch(process)
+        self._outlets.connector.send(links.Started(self._run.tag, process, not is_repeatable))
         on_accepted(pid, *args, **options)
-        if self._is_stopped:
+        if self._stopped_as is not None:
             self._interrupt()
 
     def _reject(self, reject: Callable[..., Any], requeue: bool = False) -> None:
         self._is_requeued |= bool(requeue) and not self._request.acknowledged
         reject(requeue=requeue)
 
-    def _on_success(self, on_success: Callable[..., Any], outcome: Any, *args: Any, **options: Any) -> None:
-        has_failed, _, run_s = outcome
-        if has_failed:
-            on_success(outcome, *args, **options)  # calls `on_failure`
-        elif run_s is None and (self._is_stopped or self.is_revoked):  # the gevent pool has killed its greenlet
-            self._was_interrupted()
-        else:
-            try:
-                on_success(outcome, *args, **options)
-            finally:
-                self._end(Ended(self._tag, Status.DONE))
+    def _send_event(self, send_event: Callable[..., Any], type: str, **fields: Any) -> None:
+        self._last_event = type
+        send_event(type, **fields)
 
-    def _on_failure(self, on_failure: Callable[..., Any], info: Any, *args: Any, **options: Any) -> None:
-        if self._is_stopped and not options.get("return_ok"):  # else the task itself has raised
+    def _on_success(self, on_success: Callable[..., Any], outcome: Any, *args: Any, **options: Any) -> None:
+        if isinstance(outcome, ExceptionInfo):  # a pool in this process has caught a `BaseException`
+            self._request.on_failure(outcome)
+            return
+        has_failed, info, run_s = outcome
+        if not has_failed and run_s is None and (self._stopped_as or self.is_revoked):  # gevent has killed it
             self._was_interrupted()
             return
+        self._has_returned = True
+        try:
+            on_success(outcome, *args, **options)  # calls `on_failure` for most failures
+        finally:
+            if not self._has_ended:
+                self._outlets.end(self._ending_of(info) if has_failed else Ended(self._run.tag, Status.DONE))
+
+    def _on_failure(self, on_failure: Callable[..., Any], info: Any, *args: Any, **options: Any) -> None:
+        if not self._has_returned and (self._stopped_as or self._was_killed_by_guard()):
+            self._was_interrupted()
+            return
+        token = lost_request.set(None if self._has_returned else self._request)
         try:
             on_failure(info, *args, **options)
         finally:
-            is_wrapped = type(info.exception).__name__ == "ExceptionWithTraceback"
-            self._end(self._ending(info.exception.exc if is_wrapped else info.exception, info.traceback))
+            lost_request.reset(token)
+            self._outlets.end(self._ending_of(info))
 
     def _on_timeout(self, on_timeout: Callable[..., Any], soft: bool, timeout: float) -> None:
         try:
             on_timeout(soft, timeout)
         finally:
             if not soft:
-                self._end(self._ending(exceptions.TimeLimitExceeded(timeout), None))
+                self._outlets.end(self._ending(exceptions.TimeLimitExceeded(timeout), None))
+
+    def _was_killed_by_guard(self) -> bool:
+        """Return whether the guard has killed this run, which then counts as interrupted."""
+        if self._run.lease and self._outlets.guard.has_killed(self._run):
+            self._stopped_as = Status.LOST
+        return self._stopped_as is not None
 
     def _was_interrupted(self) -> None:
         """End the delivery without telling Celery of an outcome, because the task may run again."""
         state.task_ready(self._request)
-        self._end(Ended(self._tag, Status.CANCELLED))
+        self._outlets.end(Ended(self._run.tag, self._stopped_as or Status.CANCELLED))
+
+    def _ending_of(self, info: Any) -> Ended:
+        is_wrapped = type(info.exception).__name__ == "ExceptionWithTraceback"
+        return self._ending(info.exception.exc if is_wrapped else info.exception, info.traceback)
 
     def _ending(self, error: BaseException, traceback: str | None) -> Ended:
+        """Return the end that matches what Celery has done about an error."""
+        tag = self._run.tag
         if self.is_revoked:
-            return Ended(self._tag, Status.CANCELLED)
+            return Ended(tag, Status.CANCELLED)
         if self._is_requeued:
-            return requeued(self._tag, _describe(error))
-        if isinstance(error, exceptions.Ignore | exceptions.Retry):  # a retry has been published as a new message
-            return Ended(self._tag, Status.DONE, _describe(error))
+            return requeued(tag, _describe(error))
+        # A retry is a new message. After a lost process, Celery may also retry, or find that the result was stored.
+        if isinstance(error, exceptions.Ignore | exceptions.Retry) or self._last_event in SETTLING_EVENTS:
+            return Ended(tag, Status.DONE, _describe(error))
         if isinstance(error, exceptions.Terminated):  # by a cold shutdown
-            return Ended(self._tag, Status.LOST, _describe(error))
-        return failure(self._tag, error, traceback)
+            return Ended(tag, Status.LOST, _describe(error))
+        return failure(tag, error, traceback)

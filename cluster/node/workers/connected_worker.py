@@ -232,6 +232,9 @@ class ConnectedWorker:
                 self.flow.heard_s = time.monotonic()
                 self._beats.append((number, self.flow.heard_s))
                 self.load.update(status)
+            case protocol.Echo():
+                if not self._host.contact.is_cut_off:
+                    self.executor.send(message)
             case protocol.Reply():
                 self.executor.answered(message)
             case protocol.Leaving():

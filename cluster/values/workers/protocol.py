@@ -137,8 +137,8 @@ class Hello(_Message, frozen=True):
         digest: The digest of the worker's manifest.
         held: The number of `Held` messages that follow.
         interrupted: The keys of the latest runs that had started when a host stopped them.
-        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move` and
-            `Run.arguments_at`.
+        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move`, `Echo`
+            and `Run.arguments_at`.
         session: The session of its latest `Welcome`. Only that one is renewed before the next `Welcome`.
     """
 
@@ -194,6 +194,10 @@ class Beat(_Message, frozen=True):
 
     number: int
     status: WorkerStatus | None = None
+
+
+class Echo(_Message, frozen=True):
+    """Tests the connection. The host sends it back immediately, unless it has lost the quorum."""
 
 
 class Reply(_Message, frozen=True):
@@ -316,11 +320,12 @@ class AskPlace(_Message, frozen=True):
 
 
 Question = AskRunning | AskUse | AskPlace
-FromWorker = Hello | Held | Declarations | Report | Beat | Reply | Leaving | Goodbye | Received
+FromWorker = Hello | Held | Declarations | Report | Beat | Echo | Reply | Leaving | Goodbye | Received
 ToWorker = (
     NeedManifest
     | Welcome
     | Lease
+    | Echo
     | Run
     | Settled
     | Stop

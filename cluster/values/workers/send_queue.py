@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable
 
-from quorate.cluster.values.workers.protocol import Beat, FromWorker, Lease, Received, ToWorker, encode_frames
+from quorate.cluster.values.workers.protocol import Beat, Echo, FromWorker, Lease, Received, ToWorker, encode_frames
 
 WINDOW_BYTES = 1 << 20
 CONFIRM_BYTES = WINDOW_BYTES // 8
@@ -43,7 +43,7 @@ class SendQueue:
 
     def put(self, messages: Iterable[FromWorker | ToWorker]) -> None:
         for message in messages:
-            (self._urgent if isinstance(message, Beat | Lease) else self._queued).append(message)
+            (self._urgent if isinstance(message, Beat | Lease | Echo) else self._queued).append(message)
 
     def take_frame(self) -> bytes:
         """Return the next frame. `has_frame` must be true."""

@@ -95,6 +95,7 @@ CORES = (
     "cluster/celery_apps/imitation_format.py",
     "cluster/celery_apps/consumer/prefetched.py",
     "cluster/celery_apps/consumer/run_counts.py",
+    "cluster/celery_apps/consumer/silence.py",
     "cluster/chaos/checking/availability.py",
     "cluster/chaos/checking/fan_outs.py",
     "cluster/chaos/checking/history.py",

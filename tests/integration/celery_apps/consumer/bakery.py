@@ -1,13 +1,16 @@
 """An application for Celery's own worker. Its tasks and receivers append what they see to the file $BAKERY_NOTES."""
 
+import asyncio
 import json
 import os
 import signal
+import subprocess
+import sys
 import time
 from pathlib import Path
 
 from celery import Celery, Task, signals
-from celery.exceptions import Ignore, Reject
+from celery.exceptions import Ignore, Reject, WorkerShutdown
 from celery.worker.control import inspect_command
 from celery.worker.request import Request
 from kombu import Exchange, Queue
@@ -20,7 +23,8 @@ app.conf.update(
     task_queues=[Queue("celery"), *(Queue(name, Exchange("news", "topic"), "bread.#") for name in ("north", "south"))],
     task_default_priority=5,
     broker_transport_options={"zero_is_highest": False},
-    broker_connection_retry_on_startup=True,
+    broker_connection_retry_on_startup="BAKERY_IMPATIENT" not in os.environ,
+    worker_cancel_long_running_tasks_on_connection_loss="BAKERY_CANCELS" in os.environ,
 )
 
 
@@ -88,6 +92,32 @@ def hold(self, name):
 held = task("held")(hold)
 held_late = task("held_late", acks_late=True)(hold)
 held_alone = task("held_alone", quorate={"limits": [Limit("oven", concurrency=1)]})(hold)
+
+
+@task(acks_late=True)
+def pipeline(self):
+    """Run three programs, of which one is an orphan, and note each step while they run."""
+    note("started", self.request.id)
+    if "BAKERY_SUCCESSOR" not in os.environ:
+        subprocess.Popen("(sleep 600 &); sleep 600 | sleep 600", shell=True)
+        while True:
+            note("step", self.request.id)
+            time.sleep(0.2)
+    return os.environ["BAKERY_WORKER"]
+
+
+@task()
+def escapes(self, how):
+    if how == "exit":
+        sys.exit(3)
+    raise asyncio.CancelledError if how == "cancelled" else WorkerShutdown
+
+
+@task(retry_on_worker_lost=True, default_retry_delay=0.5)
+def killed_then_retried(self):
+    if not self.request.retries:
+        crash_once(self)
+    note("survived", self.request.id)
 
 
 @task()

@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
+import psutil
 import pytest
 
 from quorate import TaskState
@@ -27,14 +28,14 @@ _numbers = count(1)
 class Worker:
     """`celery worker` in a process group of its own. It consumes `queue`, by default one that no other worker does."""
 
-    def __init__(self, bakery, *options, queue="", **variables):
+    def __init__(self, bakery, *options, queue="", prefix=(), **variables):
         number = next(_numbers)
         self.name, self.queue = f"celery@w{number}", queue or f"queue{number}"
         self._bakery, self._log = bakery, bakery.folder / f"{self.name}.log"
         command = [sys.executable, "-m", "celery", "-A", APP, "worker", "-l", "info", "-n", self.name]
         with self._log.open("w") as log:
             self.process = subprocess.Popen(
-                [*command, "-Q", self.queue, *options],
+                [*prefix, *command, "-Q", self.queue, *options],
                 env=os.environ | bakery.environment | {"BAKERY_WORKER": self.name} | variables,
                 stdout=log,
                 stderr=log,
@@ -58,6 +59,10 @@ class Worker:
 
     def send(self, task, *args, **options):
         return getattr(self._bakery.tasks, task).apply_async(args, queue=self.queue, **options)
+
+    def connector(self):
+        children = psutil.Process(self.process.pid).children()
+        return next(each for each in children if "consumer.connector" in " ".join(each.cmdline()))
 
     def kill_machine(self):
         with suppress(ProcessLookupError):
@@ -134,6 +139,13 @@ class Bakery:
         for _, step in sorted(steps):
             most = max(most, running := running + step)
         return most
+
+
+def has_exited(pid):
+    try:
+        return psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
+    except psutil.NoSuchProcess:
+        return True
 
 
 def outcome(result):

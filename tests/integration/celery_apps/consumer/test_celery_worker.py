@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 import threading
@@ -9,9 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import kombu
 import pytest
+from celery import Celery, Task
 from celery.exceptions import NotRegistered, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 
 from quorate import Refused, TaskState
+from quorate.cluster.local.free_ports import free_ports
+from quorate.cluster.local.node_command import QUORATE
 from tests.integration.celery_apps.consumer.bakery_cluster import APP, outcome, running
 from tests.waiting import WITHIN_S, until
 
@@ -205,3 +209,55 @@ def test_a_task_that_needs_the_executor_stops_the_worker_with_advice(bakery):
 def test_only_a_worker_may_consume_tasks(bakery):
     with kombu.Connection(bakery.url) as connection, pytest.raises(Refused, match="only a worker can consume"):
         connection.SimpleQueue("celery").get(timeout=1)
+
+
+def test_a_task_that_its_pool_drops_without_an_outcome_fails(bakery):
+    with bakery.worker("-P", "threads") as worker:
+        assert "WorkerShutdown" in bakery.dead_error(worker.send("escapes", "shutdown"))
+
+
+def test_after_a_lost_process_celery_decides_between_a_retry_and_a_failure(bakery, worker):
+    options = {"order_key": "lost"}
+    lost, following = worker.send("killed_then_retried", quorate=options), worker.send("mark", "next", quorate=options)
+    ran_at = bakery.noted("next", following)[0]["at"]
+    is_retried = hasattr(Task, "retry_on_worker_lost")  # new in Celery 5.7
+    assert [one["at"] < ran_at for one in bakery.notes("survived", lost)] == [True] * is_retried
+    assert bakery.state_of(lost) is (TaskState.DONE if is_retried else TaskState.DEAD)
+
+
+def test_a_reply_queue_that_kombu_takes_for_durable_gets_every_reply(bakery, worker):
+    with Celery(broker=bakery.url, set_as_current=False) as app:
+        app.conf.update(control_queue_durable=True, control_queue_exclusive=False)
+        assert all(app.control.ping([worker.name], timeout=WITHIN_S) for _ in range(20))
+
+
+def test_a_worker_that_may_not_retry_at_its_start_exits_without_a_node(bakery):
+    nowhere = f"quorate://127.0.0.1:{free_ports(1)[0]}"
+    worker = bakery.start_worker("-P", "solo", BAKERY_IMPATIENT="1", CELERY_BROKER_URL=nowhere)
+    worker.process.wait(WITHIN_S)
+    assert "broker_connection_retry_on_startup=False" in worker.log
+
+
+def test_both_kinds_of_worker_stay_in_their_namespace(bakery):
+    url, command = f"{bakery.url}/staging", [*QUORATE, "worker", "--api", bakery.local.addresses, "--celery-app", APP]
+    variables = os.environ | bakery.environment | {"CELERY_BROKER_URL": url, "BAKERY_WORKER": "executor"}
+    with (
+        Celery(broker=url, set_as_current=False) as staging,
+        bakery.worker("-P", "solo", queue="shared") as live,
+        subprocess.Popen([*command, "--celery-queues", "shared"], env=variables) as executor,
+    ):
+        try:
+            delayed = live.send("mark", "live", countdown=3600)
+            staging.control.revoke(delayed.id)
+            staging.control.revoke("the same ID")
+            bakery.noted("live", live.send("mark", "live", task_id="the same ID"))
+            ran = staging.send_task("bakery.mark", ["staging"], queue="shared")
+            assert bakery.noted("staging", ran)[0]["worker"] == "executor"
+            [queues] = until(staging.control.inspect().active_queues, "the executor answers").values()
+            assert [each["name"] for each in queues] == ["shared"]
+            assert not any(staging.control.inspect().scheduled().values())
+            for app, count in ((staging, 0), (bakery.app, 1)):
+                with app.connection_for_write() as connection:
+                    assert connection.default_channel.queue_purge("shared") == count
+        finally:
+            executor.terminate()

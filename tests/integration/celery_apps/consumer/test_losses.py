@@ -6,13 +6,12 @@ import os
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
-import psutil
 import pytest
 from celery.exceptions import WorkerLostError
 from kombu.exceptions import OperationalError
 
 from quorate import TaskState
-from tests.integration.celery_apps.consumer.bakery_cluster import outcome, running
+from tests.integration.celery_apps.consumer.bakery_cluster import has_exited, outcome, running
 from tests.waiting import WITHIN_S, until
 
 pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
@@ -22,13 +21,6 @@ pytestmark = [pytest.mark.timeout(240), pytest.mark.slow]
 def bakery(module_clusters):
     with running(module_clusters, nodes=3) as started:
         yield started
-
-
-def has_exited(pid):
-    try:
-        return psutil.Process(pid).status() == psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return True
 
 
 def test_tasks_and_commands_survive_the_death_of_the_workers_node(bakery):
@@ -55,10 +47,7 @@ def test_after_a_loss_only_the_unacknowledged_tasks_are_delivered_again(bakery, 
     if lost == "machine":
         worker.kill_machine()
     elif lost == "connector":
-        [connector] = (
-            each for each in psutil.Process(worker.process.pid).children() if "connector" in each.cmdline()[3]
-        )
-        connector.kill()
+        worker.connector().kill()
         assert worker.process.wait(WITHIN_S) == 1
     else:
         os.kill(worker.process.pid, signal.SIGKILL)

@@ -58,6 +58,15 @@ def test_reject_requeues_or_dead_letters_and_ignore_succeeds(bakery, worker):
     assert bakery.state_of(ignored) is TaskState.DONE
 
 
+@pytest.mark.parametrize("how", ["cancelled", "exit"])
+def test_a_base_exception_fails_its_task_and_frees_its_order_key(bakery, worker, how):
+    options = {"order_key": f"{how} {worker.queue}"}
+    escaped, following = worker.send("escapes", how, quorate=options), worker.send("add", 1, 2, quorate=options)
+    assert outcome(following) == 3
+    until(lambda: escaped.state == "FAILURE", "the failure is stored")
+    assert bakery.state_of(escaped) is TaskState.DEAD
+
+
 def test_a_retry_keeps_its_options_and_its_position_in_its_order(bakery, worker):
     options = {"tenant": "acme", "order_key": worker.queue}
     unordered = worker.send("flaky", quorate={"tenant": "acme"})
@@ -92,13 +101,24 @@ def test_a_prefetched_task_that_is_revoked_or_cancelled_never_starts(bakery, wor
     can_reply = pool != "solo"  # which reads its commands between two tasks
     bakery.app.control.revoke(revoked.id, destination=[worker.name], reply=can_reply, timeout=WITHIN_S)
     bakery.client.cancel(keys[1:])
-    if pool in ("prefork", "threads"):
+    if pool != "solo":
         assert bakery.state_of(cancelled) is TaskState.CANCELLED  # without waiting for a free slot
     bakery.release(name)
     assert outcome(first) == worker.name
     assert isinstance(outcome(revoked), TaskRevokedError)
     assert [bakery.state_of(each) for each in (revoked, cancelled)] == [TaskState.CANCELLED] * 2
     assert bakery.notes("unwanted") == []
+
+
+def test_a_purge_removes_delayed_messages_and_spares_prefetched_ones(bakery, worker):
+    name = f"purged {worker.queue}"
+    bakery.noted("started", worker.send("held", name))
+    prefetched, delayed = worker.send("add", 1, 2), worker.send("add", 1, 2, countdown=3600)
+    until(lambda: bakery.client.status(bakery.key_of(prefetched)).state is TaskState.RUNNING, "it is prefetched")
+    with bakery.app.connection_for_write() as connection:
+        assert connection.default_channel.queue_purge(worker.queue) == 1
+    bakery.release(name)
+    assert (outcome(prefetched), bakery.state_of(delayed)) == (3, TaskState.CANCELLED)
 
 
 def test_the_worker_answers_commands_itself(bakery, worker):

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import time
 import uuid
+from datetime import UTC, datetime
 
 import kombu
 import pytest
 
 from quorate import SettingsError
 from quorate.cluster.celery_apps.broker import Broker
+from quorate.cluster.celery_apps.mailbox import Binding, Mailbox, broadcast_of
 from quorate.cluster.celery_apps.messages import pack, priority_of, task_of, unpack
 from quorate.cluster.cli.failures.task_text import decoded_arguments
 from quorate.cluster.client.submitting.json_tasks import call_text
@@ -26,7 +29,7 @@ from quorate.executor import decode_arguments, encode_arguments
     ],
 )
 def test_the_default_priority_is_normal_and_no_order_is_reversed(default, options, priorities):
-    is_zero_highest = Broker.of("quorate://", options).is_zero_highest
+    is_zero_highest = Broker.of(kombu.Connection("quorate://", transport_options=options)).is_zero_highest
     assert (
         "".join(priority_of(number, default, is_zero_highest=is_zero_highest)[0] for number in range(10)) == priorities
     )
@@ -34,7 +37,7 @@ def test_the_default_priority_is_normal_and_no_order_is_reversed(default, option
 
 @pytest.mark.parametrize(("default", "number"), [(None, 1), (None, 9), (5, 0)])
 def test_a_priority_is_refused_unless_its_order_is_stated(default, number):
-    unknown = Broker.of("quorate://", {"visibility_timeout": 5}).is_zero_highest
+    unknown = Broker.of(kombu.Connection("quorate://", transport_options={"visibility_timeout": 5})).is_zero_highest
     assert priority_of(default or 0, default, is_zero_highest=unknown) == "normal"
     with pytest.raises(SettingsError, match="add 'zero_is_highest' to broker_transport_options"):
         priority_of(number, default, is_zero_highest=unknown)
@@ -69,3 +72,38 @@ def test_operators_see_only_the_descriptions_of_a_task_and_of_its_dead_letter_ho
         for shown in (call_text(each), str(decoded_arguments(each))):
             assert "(***)" in shown
             assert "hunter2" not in shown
+
+
+def task_with(**headers):
+    return task_of("celery", {"body": "", "headers": {"task": "add", "id": "7", **headers}, "properties": {}})
+
+
+@pytest.mark.parametrize("zone", ["America/New_York", "Asia/Tokyo"])
+def test_an_eta_without_a_zone_is_in_utc_and_keeps_its_priority(zone):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", zone)
+        time.tzset()
+        task = task_with(eta="2030-01-01T12:00:00")
+    time.tzset()
+    assert (task.at_ms, task.when_due) == (datetime(2030, 1, 1, 12, tzinfo=UTC).timestamp() * 1000, "requeue")
+
+
+def test_an_invalid_eta_is_left_to_the_worker():
+    assert task_with(eta="tomorrow").at_ms == 0
+
+
+@pytest.mark.parametrize("task_id", ["cut \ud83d", "long" * 100])
+def test_no_description_for_operators_rejects_a_message(task_id):
+    task = task_with(id=task_id, argsrepr="('caf\udce9',)")
+    described, kwargs = decode_arguments(task.arguments)
+    assert (described[0], len(task.alias.encode())) == ("('caf?',)", 64)
+    assert unpack(kwargs["celery_message"])["headers"]["id"] == task_id
+
+
+def test_a_broadcast_that_arrives_from_two_nodes_is_delivered_once():
+    mailbox = Mailbox(broker := Broker.of(kombu.Connection("quorate://a:1/2")))
+    mailbox._bindings, mailbox.consumed = [Binding("queue", "celeryev", "", lambda key: True)], {"queue"}
+    route = {"exchange": "celeryev", "routing_key": ""}
+    messages = [{"body": "grow", "properties": {"delivery_tag": tag, "delivery_info": route}} for tag in "aba"]
+    mailbox._add([broadcast_of(broker, each) for each in messages])
+    assert [message["properties"]["delivery_tag"] for _, message in iter(mailbox.take, None)] == ["a", "b"]

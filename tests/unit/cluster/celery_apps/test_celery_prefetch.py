@@ -64,3 +64,18 @@ def test_a_cancelled_queue_has_no_room_but_stays_declared_for_its_running_tasks(
     assert (room(held), add(held, 2), list(held.declarations())) == (0, None, ["*@celery"])
     held.remove(running)
     assert held.declarations() == {}
+
+
+def test_without_prefetching_a_running_task_keeps_its_slot():
+    held = worker(1)
+    held.counts_running = True
+    held.acknowledge(add(held, 1))
+    assert room(held) == 0
+
+
+def test_a_frozen_worker_has_no_room_and_says_why():
+    held = worker(8)
+    held.block("it is frozen")
+    assert (room(held), held.capacity(0.0).obstacle(PLAIN).detail) == (0, "it is frozen")
+    held.block("")
+    assert room(held) == 8

@@ -80,3 +80,10 @@ def test_other_tasks_keep_their_metadata(arguments):
 def test_a_node_needs_neither_celery_nor_kombu():
     script = "import sys, quorate.cluster.node.flow.tasks_in_flight; assert not {'celery', 'kombu'} & set(sys.modules)"
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+def test_a_revocation_applies_only_in_its_namespace():
+    staging = published()._replace(handler="shop.add@/2/gpu")
+    assert verdict(staging, id_revocation("a"), f"/1/{id_revocation('a')}") == NOT_REVOKED
+    assert verdict(staging, f"/2/{id_revocation('a')}") == REVOKED
+    assert verdict(published(), f"/2/{id_revocation('a')}") == NOT_REVOKED

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+import kombu
 import pytest
 
 from quorate import NodeSettings
@@ -49,7 +50,7 @@ def test_a_broker_url_selects_the_own_node_by_its_advertised_or_its_bound_addres
 ) -> None:
     for name, value in admit_handlers(settings(bind="0.0.0.0"), Guard())[1].variables().items():
         monkeypatch.setenv(name, value)
-    assert Broker.of(f"quorate://{listed}", {}).addresses == ("" if is_own else listed)
+    assert Broker.of(kombu.Connection(f"quorate://{listed}")).addresses == ("" if is_own else listed)
 
 
 def test_an_open_api_stays_open() -> None:
