@@ -14,8 +14,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hmac
-import socket
-import ssl
 import threading
 import time
 from collections.abc import AsyncGenerator, Iterator
@@ -28,6 +26,7 @@ from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.caller_errors import error_of_code, timed_out
+from quorate.cluster.rpc.node_sockets import host_of, open_socket, timeout_until, tls_context, verified_name
 from quorate.cluster.rpc.submit_frames import IDLE_S, OK, SUBMIT, WAIT, Frame, FrameReader
 from quorate.cluster.values.errors import Unavailable
 
@@ -156,7 +155,7 @@ class SubmitLinks(_Links):
 
     def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
-            link = _Link(_host(address), port.port, _tls(self._access), _verified_name(address, self._access))
+            link = _Link(address, port.port, self._access)
             try:
                 link.handshake(port.proof, _token(self._access))
             except BaseException:
@@ -176,16 +175,14 @@ class SubmitLinks(_Links):
 class _Link:
     """One blocking connection. Its methods raise `OSError` or `ValueError`."""
 
-    def __init__(self, host: str, port: int, tls: ssl.SSLContext | None, name: str) -> None:
-        self._socket = socket.create_connection((host, port), CONNECT_S)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        if tls is not None:
-            self._socket = tls.wrap_socket(self._socket, server_hostname=name)
+    def __init__(self, address: str, port: int, access: Access | None) -> None:
+        self._socket = open_socket(address, port, access, CONNECT_S)
         self._reader = FrameReader()
         self.close = finalize(self, self._socket.close)  # also runs if the client is never closed
 
     def handshake(self, proof: bytes, token: bytes) -> None:
         """Check that the node greets with `proof`, and only then send the API token."""
+        self._socket.settimeout(CONNECT_S)
         _check_greeting(self._receive(CONNECT_S), proof)
         _check_token_accepted(self.exchange(Frame(OK, after_ms=0, message=token), CONNECT_S))
 
@@ -202,7 +199,7 @@ class _Link:
                 raise ConnectionResetError("the node has closed the connection")
             if (frame := self._reader.feed(data)) is not None:
                 return frame
-            self._socket.settimeout(max(0.001, deadline - time.monotonic()))
+            self._socket.settimeout(timeout_until(deadline))
 
 
 class AsyncSubmitLinks(_Links):
@@ -229,9 +226,9 @@ class AsyncSubmitLinks(_Links):
     async def _connect(self, address: str, node: _NodeLink, port: pb.SubmitPort) -> None:
         with contextlib.suppress(OSError, ValueError):
             async with asyncio.timeout(CONNECT_S):
-                tls, name = _tls(self._access), _verified_name(address, self._access)
+                tls, name = tls_context(self._access), verified_name(address, self._access)
                 _, link = await asyncio.get_running_loop().create_connection(
-                    _AsyncLink, _host(address), port.port, ssl=tls, server_hostname=name if tls else None
+                    _AsyncLink, host_of(address), port.port, ssl=tls, server_hostname=name if tls else None
                 )
                 try:
                     await link.handshake(port.proof, _token(self._access))
@@ -336,28 +333,6 @@ def _check_greeting(frame: Frame, proof: bytes) -> None:
 def _check_token_accepted(frame: Frame) -> None:
     if frame.code != OK:
         raise ValueError(frame.message.decode("utf-8", "replace"))
-
-
-def _host(address: str) -> str:
-    return address.rpartition(":")[0].strip("[]")
-
-
-def _verified_name(address: str, access: Access | None) -> str:
-    """Return the name that the node's certificate must have."""
-    return (None if access is None else access.server_name) or _host(address)
-
-
-def _tls(access: Access | None) -> ssl.SSLContext | None:
-    """Return the TLS context, or None without TLS. Raises `ValueError` if the files cannot be used."""
-    if access is None or access.ca is None:
-        return None
-    from quorate.executor import ExecutorError  # imported late: most clients have no credentials
-    from quorate.executor.internal_api import load_ssl_context
-
-    try:
-        return load_ssl_context(access.ca, access.certificate, access.key)
-    except ExecutorError as error:
-        raise ValueError(str(error)) from None
 
 
 def _token(access: Access | None) -> bytes:
