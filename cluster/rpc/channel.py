@@ -16,6 +16,7 @@ import time
 from collections.abc import Coroutine
 from concurrent.futures import Future, wait
 from contextlib import suppress
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -23,7 +24,7 @@ import grpc
 import grpc.aio
 
 from quorate.cluster.rpc.caller_errors import TimedOut, error_of, may_be_tls_failure, timed_out
-from quorate.cluster.rpc.connections import PROBE, Connections, tls_problem
+from quorate.cluster.rpc.connections import PROBE, Connections, grpcio_channel, tls_problem
 from quorate.cluster.rpc.liveness import LONG_REQUEST_S, Liveness
 from quorate.cluster.rpc.probe_threads import start_probe_thread
 from quorate.cluster.rpc.submit_links import METHODS, AsyncSubmitLinks, SubmitLinks
@@ -45,7 +46,7 @@ class Channels:
     def __init__(self, access: Access | None = None) -> None:
         _enable_gevent()
         self._access = access
-        self._connections = Connections(grpc, access, lambda channel: channel.close())
+        self._connections = Connections(partial(grpcio_channel, grpc), access, lambda channel: channel.close())
         self._submits = SubmitLinks(access)
         self._liveness = Liveness(self._start_probe)
         self._lock = threading.Lock()  # guards `_liveness`
@@ -168,7 +169,7 @@ class _LoopChannels:
 
     def __init__(self, access: Access | None) -> None:
         self._access = access
-        self._connections = Connections(grpc.aio, access, self._close_later)
+        self._connections = Connections(partial(grpcio_channel, grpc.aio), access, self._close_later)
         self._submits = AsyncSubmitLinks(access)
         self._liveness = Liveness(self._start_probe)
         self._probing: set[asyncio.Task[Unavailable | None]] = set()

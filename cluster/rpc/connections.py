@@ -28,6 +28,8 @@ HEALTH_CHECK = "/grpc.health.v1.Health/Check"
 DIAGNOSIS_S = 1.0
 SUSPECT_AFTER_S = 2.0  # a call with a shorter timeout may time out on a healthy connection
 
+OpenChannel = Callable[[str, "Access | None"], Any]  # returns a channel to an address, without I/O
+
 
 @dataclass(slots=True, eq=False)
 class _Connection:
@@ -40,11 +42,11 @@ class _Connection:
 class Connections:
     """The channels of one client. Thread-safe.
 
-    `api` is the module `grpc` or `grpc.aio`, and `discard` closes a channel that has been replaced.
+    `discard` closes a channel that has been replaced.
     """
 
-    def __init__(self, api: Any, access: Access | None, discard: Callable[[Any], object]) -> None:
-        self._api = api
+    def __init__(self, open_channel: OpenChannel, access: Access | None, discard: Callable[[Any], object]) -> None:
+        self._open_channel = open_channel
         self._access = access
         self._discard = discard
         self._lock = threading.Lock()
@@ -107,11 +109,15 @@ class Connections:
         return channels
 
     def _connect(self, address: str) -> _Connection:
-        if self._access is None or (tls := _tls(self._access)) is None:
-            channel = self._api.insecure_channel(address, options=CLIENT_OPTIONS)
-        else:
-            channel = self._api.secure_channel(address, tls, options=(*CLIENT_OPTIONS, *self._access.options()))
+        channel = self._open_channel(address, self._access)
         return _Connection(channel, quorate_pb2_grpc.QuorateStub(channel))  # type: ignore[no-untyped-call]
+
+
+def grpcio_channel(api: Any, address: str, access: Access | None) -> Any:
+    """Return a channel of `api`, which is the module `grpc` or `grpc.aio`. Raises `Unavailable`."""
+    if access is None or (tls := _tls(access)) is None:
+        return api.insecure_channel(address, options=CLIENT_OPTIONS)
+    return api.secure_channel(address, tls, options=(*CLIENT_OPTIONS, *access.options()))
 
 
 def _tls(access: Access) -> grpc.ChannelCredentials | None:
