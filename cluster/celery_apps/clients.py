@@ -1,4 +1,4 @@
-"""The clients that all of a process's connections to one cluster share."""
+"""The clients that all of a process's connections to one cluster share. They never start grpcio's C core."""
 
 from __future__ import annotations
 
@@ -7,6 +7,8 @@ from functools import lru_cache
 
 from quorate.cluster.client.broadcasts import Broadcasts
 from quorate.cluster.client.client import Client
+from quorate.cluster.client.transport import Transport, transports
+from quorate.cluster.rpc.socket_channel import SocketChannel
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,9 +20,16 @@ class Credentials:
     certificate: str
 
 
+class SocketClient(Client):
+    """A `Client` that keeps working in a child that has closed all descriptors."""
+
+    def _new_transport(self) -> Transport:
+        return transports().blocking(self._send_batch, self._timeout_s, self._access, SocketChannel)
+
+
 @lru_cache(maxsize=32)
 def shared_client(addresses: str, credentials: Credentials, timeout_s: float) -> Client:
-    return Client(addresses, timeout_s=timeout_s, **asdict(credentials))
+    return SocketClient(addresses, timeout_s=timeout_s, **asdict(credentials))
 
 
 @lru_cache(maxsize=32)

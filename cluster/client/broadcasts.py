@@ -1,6 +1,6 @@
 """Publishes and receives broadcasts (`values/broadcasts.py`). For internal use, by the Celery transport.
 
-Every call is a blocking request, so there is no thread here. A listener's queue is on the node that it polls, and the
+Every call is a blocking request, over a `SocketChannel`. A listener's queue is on the node that it polls, and the
 messages in it are lost when the client moves to another node.
 """
 
@@ -19,12 +19,13 @@ from weakref import WeakSet
 from quorate.cluster.client.api_access import api_access
 from quorate.cluster.rpc.channel import Channels
 from quorate.cluster.rpc.liveness import CALL_PATIENCE_S
+from quorate.cluster.rpc.socket_channel import SocketChannel
 from quorate.cluster.values import broadcasts
 from quorate.cluster.values.broadcasts import POLL_S_MAX, Answer, Broadcast, Publish, Receive, Subscribe, Subscription
 from quorate.cluster.values.errors import QuorateError, Unavailable
 from quorate.node_probes import Fallback
 
-CALL_S = 3.0  # in addition to a poll's wait; the sum must not exceed `LONG_REQUEST_S`, or gRPC would start a thread
+CALL_S = 3.0  # in addition to a poll's wait; the sum must not exceed `LONG_REQUEST_S`, or polls would cause probes
 CLOSE_S = 1.0
 ANSWER_VALID_S = 2.0
 REQUEST_BYTES = 4 << 20  # a request ends with the message that exceeds this
@@ -110,7 +111,7 @@ class Broadcasts:
 
     def _call(self, address: str, method: str, request: object, timeout_s: float) -> Answer:
         with self._lock:
-            channels = self._channels = self._channels or Channels(self._access)
+            channels = self._channels = self._channels or Channels(self._access, SocketChannel)
         fallback = Fallback(self._addresses, CALL_PATIENCE_S) if len(self._addresses) > 1 else None
         path = f"/{broadcasts.SERVICE}/{method}"
         answer = broadcasts.decode(
@@ -228,12 +229,10 @@ class Listener:
 
 
 _instances: WeakSet[Broadcasts] = WeakSet()
-_inherited: list[Channels | None] = []  # never used or closed, as `client_registry.py` explains
 
 
 def _reset_after_fork() -> None:
     for instance in list(_instances):
-        _inherited.append(instance._channels)
         instance._reset()
 
 

@@ -19,6 +19,7 @@ from quorate.cluster.client.submitting.submit_batcher import (
     SubmitBatcher,
 )
 from quorate.cluster.rpc.channel import AsyncChannels, Channels
+from quorate.cluster.rpc.connections import OpenChannel
 from quorate.cluster.values.task import NewTask, Submitted
 from quorate.node_probes import Fallback
 
@@ -45,13 +46,15 @@ class Transports(Protocol):
     """A factory of transports, one per client.
 
     `blocking` creates a transport for a `Client`, and `awaited` for an `AsyncClient`. `send` is the client's function
-    that submits a batch of tasks, `timeout_s` the timeout of a single submit, and `access` the credentials. `address`
-    is the default API address of clients, or "" if there is none.
+    that submits a batch of tasks, `timeout_s` the timeout of a single submit, and `access` the credentials.
+    `open_channel` is as for `Channels`. `address` is the default API address of clients, or "" if there is none.
     """
 
     address: str
 
-    def blocking(self, send: SendBatch, timeout_s: float, access: Access | None) -> Transport: ...
+    def blocking(
+        self, send: SendBatch, timeout_s: float, access: Access | None, open_channel: OpenChannel | None = None
+    ) -> Transport: ...
     def awaited(self, send: AsyncSendBatch, timeout_s: float, access: Access | None) -> Transport: ...
 
 
@@ -60,8 +63,10 @@ class _Grpc:
 
     address = ""
 
-    def blocking(self, send: SendBatch, timeout_s: float, access: Access | None) -> Transport:
-        channels = Channels(access)
+    def blocking(
+        self, send: SendBatch, timeout_s: float, access: Access | None, open_channel: OpenChannel | None = None
+    ) -> Transport:
+        channels = Channels(access, open_channel)
         return Transport(
             call=channels.call,
             submit=SubmitBatcher(send, timeout_s).submit,

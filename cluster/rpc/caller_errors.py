@@ -9,6 +9,7 @@ import grpc
 from quorate.cluster.rpc import wire
 from quorate.cluster.values.errors import Exhausted, NobodyThere, QuorateError, Refused, Unavailable
 
+CODES = {code.value[0]: code for code in grpc.StatusCode}  # by number
 REFUSED_CODES = {
     grpc.StatusCode.INVALID_ARGUMENT,
     grpc.StatusCode.RESOURCE_EXHAUSTED,  # gRPC's own code for a message over the limit

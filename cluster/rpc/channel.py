@@ -24,7 +24,7 @@ import grpc
 import grpc.aio
 
 from quorate.cluster.rpc.caller_errors import TimedOut, error_of, may_be_tls_failure, timed_out
-from quorate.cluster.rpc.connections import PROBE, Connections, grpcio_channel, tls_problem
+from quorate.cluster.rpc.connections import PROBE, Connections, OpenChannel, grpcio_channel, tls_problem
 from quorate.cluster.rpc.liveness import LONG_REQUEST_S, Liveness
 from quorate.cluster.rpc.probe_threads import start_probe_thread
 from quorate.cluster.rpc.submit_links import METHODS, AsyncSubmitLinks, SubmitLinks
@@ -41,12 +41,18 @@ Result = TypeVar("Result")
 
 
 class Channels:
-    """Blocking, thread-safe calls with the credentials in `access`. Under gevent, a call blocks only its greenlet."""
+    """Blocking, thread-safe calls with the credentials in `access`. Under gevent, a call blocks only its greenlet.
 
-    def __init__(self, access: Access | None = None) -> None:
-        _enable_gevent()
+    The channels are those of grpcio, unless `open_channel` is given (`socket_channel.py`).
+    """
+
+    def __init__(self, access: Access | None = None, open_channel: OpenChannel | None = None) -> None:
+        self._uses_grpcio = open_channel is None
+        if open_channel is None:
+            _enable_gevent()
+            open_channel = partial(grpcio_channel, grpc)
         self._access = access
-        self._connections = Connections(partial(grpcio_channel, grpc), access, lambda channel: channel.close())
+        self._connections = Connections(open_channel, access, lambda channel: channel.close())
         self._submits = SubmitLinks(access)
         self._liveness = Liveness(self._start_probe)
         self._lock = threading.Lock()  # guards `_liveness`
@@ -98,7 +104,7 @@ class Channels:
             finally:
                 probe.set_result(failure)
 
-        start_probe_thread(send, self._connections.interrupt_probes)
+        start_probe_thread(send, self._connections.interrupt_probes if self._uses_grpcio else None)
         return probe
 
     def _call(self, address: str, method: str, request: Any, timeout_s: float, fallback: Fallback | None) -> Any:
@@ -112,7 +118,7 @@ class Channels:
         except grpc.RpcError as error:
             cause = tls_problem(address, self._access) if may_be_tls_failure(error) else None
             raise error_of(address, error, cause) from None
-        except ValueError as error:  # the channel was closed by another thread
+        except ValueError as error:  # another thread has closed the channel, or the TLS files are unusable
             raise Unavailable(f"{address}: {error}") from None
 
     def _watch(self, pending: Any, address: str, fallback: Fallback) -> Any:

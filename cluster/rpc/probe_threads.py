@@ -1,4 +1,4 @@
-"""The threads that probe nodes for blocking clients. They are ended before the process forks.
+"""The threads that probe nodes for blocking clients. Those that use grpcio are ended before a fork.
 
 The probe of a silent node outlives the call that started it. If any thread is inside gRPC at a fork, gRPC skips its
 fork handlers, and the child may crash.
@@ -17,8 +17,8 @@ INTERRUPT_EVERY_S = 0.01  # a thread that has not yet sent its probe misses the 
 _interrupts: dict[threading.Thread, Callable[[], None]] = {}
 
 
-def start_probe_thread(probe: Callable[[], None], interrupt: Callable[[], None]) -> None:
-    """Run `probe` in a new thread. `interrupt` should make it return."""
+def start_probe_thread(probe: Callable[[], None], interrupt: Callable[[], None] | None) -> None:
+    """Run `probe` in a new thread. `interrupt` should make it return, or is None if a fork need not wait."""
 
     def run() -> None:
         try:
@@ -27,7 +27,8 @@ def start_probe_thread(probe: Callable[[], None], interrupt: Callable[[], None])
             _interrupts.pop(thread, None)
 
     thread = threading.Thread(target=run, name="quorate-probe", daemon=True)
-    _interrupts[thread] = interrupt
+    if interrupt is not None:
+        _interrupts[thread] = interrupt
     thread.start()
 
 

@@ -25,7 +25,7 @@ import grpc
 from google.protobuf.message import DecodeError
 
 from quorate.cluster.rpc import quorate_pb2 as pb
-from quorate.cluster.rpc.caller_errors import error_of_code, timed_out
+from quorate.cluster.rpc.caller_errors import CODES, error_of_code, timed_out
 from quorate.cluster.rpc.node_sockets import host_of, open_socket, timeout_until, tls_context, verified_name
 from quorate.cluster.rpc.submit_frames import IDLE_S, OK, SUBMIT, WAIT, Frame, FrameReader
 from quorate.cluster.values.errors import Unavailable
@@ -37,7 +37,6 @@ CONNECT_S = 2.0  # timeout for connecting and for the handshake
 TASKS_MAX = 100  # per call; larger calls gain little, and gRPC does part of its work without the GIL
 CONNECT_EVERY_S = 30.0  # retry interval for an unreachable port
 RECEIVE_BYTES = 65_536
-CODES = {code.value[0]: code for code in grpc.StatusCode}
 METHODS = ("Submit", "Wait")
 
 Request = pb.SubmitRequest | pb.WaitRequest

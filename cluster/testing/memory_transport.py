@@ -83,11 +83,11 @@ class MemoryTransports:
         with self._lock:
             return self._cluster.submitted
 
-    def blocking(self, send: SendBatch, timeout_s: float, access: object) -> Transport:
+    def blocking(self, send: SendBatch, timeout_s: float, access: object, open_channel: object = None) -> Transport:
         """Return the transport for a blocking `Client`.
 
-        `send` is the client's function that submits a batch, and `timeout_s` the timeout of one submit. `access` holds
-        the client's credentials, which an in-memory cluster ignores.
+        `send` is the client's function that submits a batch, and `timeout_s` the timeout of one submit. An in-memory
+        cluster ignores the other parameters.
         """
 
         def call(address: str, method: str, request: Any, timeout_s: float, fallback: object) -> Any:

@@ -27,6 +27,7 @@ HOMES = {  # library -> the files, or folders, that may import it
         "executor/running/remote_workers/",
     ),
     "django": ("cluster/outbox/django_app/", "cluster/django_tasks/"),
+    "h2": ("cluster/rpc/socket_channel.py",),
     "httptools": ("executor/handlers/http_connection.py",),
     "typer": ("cluster/cli/",),
     "jpype": ("executor/running/languages/java.py",),
