@@ -7,6 +7,7 @@ time. Hourly and more frequent expressions follow elapsed time. See `docs/decisi
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from itertools import takewhile
@@ -26,6 +27,9 @@ ALIASES = {
     "@midnight": "0 0 * * *",
     "@hourly": "0 * * * *",
 }
+LIMITS = ((0, 59), (0, 23), (1, 31), (1, 12), (0, 7))  # of each field; Sunday is both 0 and 7
+RANGE_TO_SUNDAY = re.compile(r"\b(MON|TUE|WED|THU|FRI|SAT|0*[1-7])-(?:SUN|0+)\b", re.IGNORECASE)
+EPOCH = datetime.fromtimestamp(0, UTC)  # the start time when an expression is only parsed
 FIRST_WINDOW_MS = 60_000  # the first search window of `newest`; cron fires at most once per minute
 
 
@@ -36,13 +40,13 @@ class ScheduleError(Exception):
 class FireTimes:
     """The fire times of one schedule. Nodes with the same time zone data compute the same times.
 
-    Intervals are counted from `added_ms`.
+    Intervals are counted from `added_ms`. `cron` is the spelling to store, which nodes of every version can read.
     """
 
     def __init__(
         self, *, cron: str = "", every_ms: int = 0, at_ms: int = 0, zone: str = "UTC", added_ms: int = 0
     ) -> None:
-        self.cron = " ".join(ALIASES.get(cron.strip().lower(), cron).split())
+        self.cron = _normalized(cron)
         self._every_ms = every_ms
         self._at_ms = at_ms
         self._added_ms = added_ms
@@ -52,8 +56,7 @@ class FireTimes:
             raise ScheduleError(str(error)) from None
         self.zone = self._zone.key  # the official spelling
         if self.cron:
-            if len(self.cron.split()) != 5:
-                raise ScheduleError(f"cron expression {self.cron[:80]!r}: expected {CRON_FIELDS}")
+            self._expression = _for_cronsim(self.cron)
             if next(self._cron_times(0), None) is None:
                 raise ScheduleError(f"cron expression {self.cron[:80]!r} never matches any date")
 
@@ -92,11 +95,61 @@ class FireTimes:
 
     def _cron_times(self, moment_ms: int) -> Iterator[int]:
         start = datetime.fromtimestamp(moment_ms // 1000, UTC).astimezone(self._zone)
-        try:
-            times = CronSim(self.cron, start)
-        except CronSimError as error:
-            raise ScheduleError(f"cron expression {self.cron[:80]!r}: {error}") from None
-        for time in times:
+        for time in CronSim(self._expression, start):
             time_ms = int(time.timestamp()) * 1000
             if time_ms > moment_ms:  # in an hour that occurs twice, cronsim may start with a past time
                 yield time_ms
+
+
+def _normalized(cron: str) -> str:
+    fields = ALIASES.get(cron.strip().lower(), cron).split()
+    if len(fields) == len(LIMITS):
+        fields[-1] = RANGE_TO_SUNDAY.sub(r"\1-7", fields[-1])
+    return " ".join(fields)
+
+
+def _for_cronsim(cron: str) -> str:
+    """Return the expression to evaluate. Raises `ScheduleError`, with a spelling that works if there is one."""
+    fields = cron.split()
+    if fields[0].upper().startswith(("CRON_TZ=", "TZ=")):
+        problem = "for a time zone, use --zone (zone in Python)"
+    elif fields[0].lower() == "@every":
+        problem = "for a fixed interval, use --every (every_s in Python)"
+    elif len(fields) != len(LIMITS):
+        problem = f"expected {CRON_FIELDS}" + (", without seconds or a year" if len(fields) > len(LIMITS) else "")
+    else:
+        try:
+            if len(CronSim(cron, EPOCH).hours) == 24:
+                fields[1] = "*"  # cronsim follows elapsed time only for this spelling
+        except CronSimError as error:
+            problem = f"{error}{_advice(fields)}"
+        else:
+            return " ".join(fields)
+    raise ScheduleError(f"cron expression {cron[:80]!r}: {problem}")
+
+
+def _advice(fields: list[str]) -> str:
+    """Return the end of the error message for an expression that has a `?` or a descending range, and otherwise ""."""
+    respelled = []
+    for index, (field, (lowest, highest)) in enumerate(zip(fields, LIMITS, strict=True)):
+        terms = []
+        for term in field.split(","):
+            span, slash, _ = term.partition("/")
+            first, _, last = span.partition("-")
+            if _is_valid_field(index, span) or not _is_valid_field(index, f"{last}-{first}"):
+                terms.append("*" if term == "?" else term)
+            elif slash:
+                return f"; a range must ascend, so list the values of {term[:20]!r} with commas"
+            else:
+                terms.append(f"{first}-{highest},{lowest}-{last}")
+        respelled.append(",".join(terms))
+    is_usable = respelled != fields and all(_is_valid_field(*each) for each in enumerate(respelled))
+    return f"; write {' '.join(respelled)[:160]!r}" if is_usable else ""
+
+
+def _is_valid_field(index: int, text: str) -> bool:
+    try:
+        CronSim(" ".join(text if each == index else "*" for each in range(len(LIMITS))), EPOCH)
+    except CronSimError:
+        return False
+    return True

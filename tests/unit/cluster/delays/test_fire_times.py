@@ -167,3 +167,45 @@ def test_what_is_no_schedule_is_named(cron: str, zone: str, said: str) -> None:
 
 def test_the_usual_short_names_are_their_expressions() -> None:
     assert FireTimes(cron="@daily").cron == FireTimes(cron=" 0  0 * * * ").cron == "0 0 * * *"
+
+
+@pytest.mark.parametrize("hours", ["0-23", "0-11,12-23", "0/1", "0-23/1", "0-22/2,1-23/2"])
+@pytest.mark.parametrize("start", ["2027-03-28T00:00", "2027-10-31T00:00"])
+def test_every_spelling_of_every_hour_follows_elapsed_time(hours: str, start: str) -> None:
+    cron = f"15,45 {hours} * * *"
+    assert coming(cron, "Europe/Berlin", start, 12) == coming("15,45 * * * *", "Europe/Berlin", start, 12)
+    assert FireTimes(cron=cron).cron == cron  # so adding a stored schedule again still has no effect
+
+
+@pytest.mark.parametrize(
+    ("days", "stored"),
+    [
+        ("MON-SUN", "MON-7"),
+        ("wed,sat-sun", "wed,sat-7"),
+        ("5-0", "5-7"),
+        ("MON-SUN/2", "MON-7/2"),
+        ("SUN-SUN", "SUN-SUN"),
+        ("0-0", "0-0"),
+    ],
+)
+def test_a_range_that_ends_on_sunday_is_stored_as_older_nodes_read_it(days: str, stored: str) -> None:
+    assert FireTimes(cron=f"0 9 * * {days}").cron == f"0 9 * * {stored}"
+
+
+@pytest.mark.parametrize(
+    ("cron", "advice"),
+    [
+        ("0 22-2 * * *", "write '0 22-23,0-2 * * *'"),
+        ("0 9 ? NOV-FEB FRI-MON", "write '0 9 * NOV-12,1-FEB FRI-7,0-MON'"),
+        ("0 9 ? * MON", "write '0 9 * * MON'"),
+        ("0 22-4/2 * * *", "Bad hour; a range must ascend"),
+        ("0 0 12 ? * MON", "without seconds"),
+        ("@every 5m", "use --every"),
+        ("CRON_TZ=Europe/Berlin 0 9 * * *", "use --zone"),
+        ("TZ=UTC @daily", "use --zone"),
+    ],
+)
+def test_the_spelling_of_another_scheduler_is_refused_with_one_that_works(cron: str, advice: str) -> None:
+    with pytest.raises(ScheduleError) as raised:
+        FireTimes(cron=cron)
+    assert advice in str(raised.value)
