@@ -280,7 +280,7 @@ class Worker:
         """
         why, code, is_new = error.details() or "", error.code(), not self._session.number
         if code is grpc.StatusCode.UNIMPLEMENTED:
-            why = "this address does not accept `quorate worker`, which needs a node of version 0.7 or later"
+            why = f"this address does not accept `quorate worker` ({why}): check it, and the routes of any proxy"
         elif code in REFUSALS and is_new:
             raise ExecutorError(f"cannot join node {node}: {why}")
         elif code is grpc.StatusCode.UNAVAILABLE and is_new and self._access.trouble_with(node, DIAGNOSIS_S):
