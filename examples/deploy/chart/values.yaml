@@ -47,7 +47,7 @@ workers: {}
 #    container: {envFrom: [{secretRef: {name: shop}}]}
 #    # With KEDA and `monitoring`, in place of replicas: one worker for each workSeconds of work of these handlers.
 #    # Without `handlers`, all tasks in the celeryQueues count.
-#    # With min: 0, add fallback: 1, the least number of workers while Prometheus fails (KEDA 2.17 or later).
+#    # With min: 0, add fallback: 1, the least number of workers while Prometheus fails (KEDA 2.19 or later).
 #    autoscaling: {prometheus: "http://prometheus.monitoring:9090", handlers: "resize|transcode", min: 1, max: 20, workSeconds: 60}
 
 # Helm generates the certificate and the tokens, unless you name their source.

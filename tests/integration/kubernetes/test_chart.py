@@ -268,3 +268,4 @@ def test_autoscaling_without_handlers_counts_all_tasks_in_the_celery_queues(tmp_
 def test_the_fallback_starts_workers_without_metrics_and_stops_none():
     scaled = render(EVERYTHING, "--set", "workers.gpu.autoscaling.fallback=2")["ScaledObject", "quorate-gpu"]
     assert scaled["spec"]["fallback"] == {"failureThreshold": 3, "replicas": 2, "behavior": "currentReplicasIfHigher"}
+    assert [trigger["metricType"] for trigger in scaled["spec"]["triggers"]] == ["AverageValue"]

@@ -122,6 +122,7 @@ spec:
   {{- end }}
   triggers:
     - type: prometheus
+      metricType: AverageValue
       metadata:
         serverAddress: {{ quote .prometheus }}
         query: >-
