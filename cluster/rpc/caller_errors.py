@@ -70,7 +70,7 @@ def error_of_code(address: str, code: grpc.StatusCode, details: str, retry_after
     if code is grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after_s is not None:
         return Exhausted(details, retry_after_s=retry_after_s)
     if code is grpc.StatusCode.UNIMPLEMENTED:
-        return Refused(f"{address} runs a version that does not support this call: upgrade it, or use another node")
+        return Refused(f"{address} does not support this call ({details}): upgrade the node, or check a proxy's routes")
     if code in REFUSED_CODES:
         return Refused(details)
     if code is grpc.StatusCode.DEADLINE_EXCEEDED:
