@@ -195,7 +195,7 @@ class FollowedRequest:
             self._request.on_failure(outcome)
             return
         has_failed, info, run_s = outcome
-        if not has_failed and run_s is None and (self._stopped_as or self.is_revoked):  # gevent has killed it
+        if has_failed is False and run_s is None:  # the gevent pool has killed it; the tracer's flag is a number
             self._was_interrupted()
             return
         self._has_returned = True
