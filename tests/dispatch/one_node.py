@@ -52,6 +52,9 @@ class Capacity:
     def mean_s(self, handler: str, kind: str) -> float:
         return 0.001
 
+    def is_measured(self, handler: str, kind: str) -> bool:
+        return True
+
     def group(self, handler: str, kind: str) -> str:
         return "all"
 

@@ -285,10 +285,11 @@ class Dispatcher:
             if left <= 0 or not candidate.heap or not may_run(queue := candidate.first()):
                 break
         slots.reserve(queue.handler, queue.kind, started)
-        # This priority spends the time that it has earned, and each lower one that is waiting earns a share.
+        # This priority spends the time that it has earned, and each lower one that is waiting earns a share. A guess
+        # earns nothing, because a second of it could pay for a thousand tasks once they have been measured.
         work_s = (allowed - left) * mean_s
         group.owed_s[line.level] = max(0.0, group.owed_s[line.level] - work_s)
-        for level in levels:
+        for level in levels if slots.is_measured(queue.handler, queue.kind) else ():
             if level > line.level:
                 group.owed_s[level] += work_s * LOWER_SHARE
 

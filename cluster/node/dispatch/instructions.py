@@ -199,6 +199,9 @@ class Slots(Protocol):
     def mean_s(self, handler: str, kind: str) -> float:
         """Return the expected run time of one task."""
 
+    def is_measured(self, handler: str, kind: str) -> bool:
+        """Return whether `mean_s` is more than a guess."""
+
     def group(self, handler: str, kind: str) -> Hashable:
         """Return a value that is equal for tasks that compete for the same slots."""
 

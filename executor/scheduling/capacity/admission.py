@@ -240,6 +240,15 @@ class Capacity:
             return (LONG_GUESS_S if profile.lane.is_long else SHORT_GUESS_S) / (profile.batch_size or 1)
         return max(profile.mean_s, MEAN_S_MIN)
 
+    def is_measured(self, handler: str, kind: str = "") -> bool:
+        """Return whether `mean_s` is more than a guess. For internal use.
+
+        Args:
+            handler: Name of the handler.
+            kind: Kind of the task.
+        """
+        return self._profile(handler, kind).mean_s is not None
+
     def group(self, handler: str, kind: str = "") -> Hashable:
         """Return a value that is equal for tasks that compete for the same slots.
 

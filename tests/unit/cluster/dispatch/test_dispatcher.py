@@ -216,3 +216,13 @@ def test_a_lower_rank_gets_all_slots_within_its_priority(priority: str, first: s
     for _ in range(8):
         dispatcher.run(Ranked(1), lambda queue: True, lambda queue, count: started.append(queue.handler) or count)
     assert started == [first] * 8
+
+
+def test_a_lower_priority_earns_nothing_from_guessed_run_times() -> None:
+    class Guessed(Timed):
+        def is_measured(self, handler: str, kind: str) -> bool:
+            return False
+
+    dispatcher = awake(high := A._replace(priority="high"), A)
+    dispatcher.run(Guessed(4, {"a": 1.0}), lambda queue: True, lambda queue, count: count)
+    assert serve(dispatcher, 8, a=0.001) == {high: 8}
