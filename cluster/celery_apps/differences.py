@@ -26,6 +26,12 @@ def check_differences(worker: Any) -> None:
                 "and route it to a queue that is not in --celery-queues",
                 name,
             )
+        if getattr(task, "retry_on_worker_lost", False) and _may_be_consumed(app, task):  # new in Celery 5.7
+            _log.warning(
+                "task %s has retry_on_worker_lost, but with --celery-app the lost run is dead-lettered too, and the "
+                "retry goes to the end of its order key: use `celery worker` to avoid that",
+                name,
+            )
     for feature in _ignored_features(worker):
         _log.warning("--celery-app ignores %s: use `celery worker` if you need that", feature)
 

@@ -75,3 +75,12 @@ def test_a_task_with_its_own_strategy_is_named_unless_it_is_routed_elsewhere(app
     [message] = caplog.messages
     assert message.startswith("task count has its own Strategy")
     assert "`celery worker`" in message
+
+
+def test_the_order_of_queues_and_a_retry_after_a_lost_process_are_named(app, caplog):
+    app.conf.broker_transport_options = {"queue_order_strategy": "priority"}
+    app.task(name="count", retry_on_worker_lost=True, shared=False)(count)
+    app.amqp.queues.select(["celery", "bulk"])
+    check_differences(Unstarted(app))
+    for feature, message in zip(["retry_on_worker_lost", "queue_order_strategy"], caplog.messages, strict=True):
+        assert feature in message
