@@ -10,6 +10,7 @@ import json
 from pathlib import Path
 from typing import get_args
 
+import msgspec
 import pytest
 
 from quorate.cluster.node.flow.adoption import Ticket, open_ticket
@@ -160,6 +161,7 @@ FROM_WORKER = [
         use={"send": (3, 4)},
         place=TaskPlace(running_s=1.5, pid=2, handler_running=3, handler_max=4, lane=LANE),
     ),
+    p.Echo(),
     p.Leaving(),
     p.Goodbye(status=STATUS),
     p.Received(total_bytes=1),
@@ -168,6 +170,7 @@ TO_WORKER = [
     p.NeedManifest(),
     p.Welcome(host="node", session=1, lease_s=10.0, adopted=[2]),
     p.Lease(beat=1),
+    p.Echo(),
     p.Run(tasks=[TASK], tickets=[b"ticket"], monotonic_s=1.5, wall_ms=2),
     p.Settled(keys=[1]),
     p.Stop(keys=[1], kill_after_s=1.5),
@@ -193,6 +196,15 @@ def frozen(name):
     return bytes.fromhex(FROZEN[name])
 
 
+def extends(new, old):
+    """Return whether two values differ only in fields that were appended to arrays, which an old reader ignores."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        return list(new) == list(old) and all(map(extends, new.values(), old.values()))
+    if isinstance(old, list) and isinstance(new, list):
+        return len(new) >= len(old) and all(map(extends, new, old))
+    return (type(new), new) == (type(old), old)
+
+
 def test_every_message_has_a_sample():
     assert {type(each) for each in FROM_WORKER} == set(get_args(p.FromWorker))
     assert {type(each) for each in TO_WORKER} == set(get_args(p.ToWorker))
@@ -206,7 +218,7 @@ def test_a_message_has_the_bytes_of_protocol_1(message):
     )
     assert decode(data) == [message]
     [frame] = p.encode_frames([message])
-    assert frame[2:].startswith(data[2:])  # after the headers of the two arrays, because fields may be appended
+    assert extends(*(msgspec.msgpack.decode(each) for each in (frame, data)))
 
 
 def test_the_enumerations_have_the_values_of_protocol_1():
