@@ -226,6 +226,7 @@ class CeleryExecutor:
             return self._held.capacity(time.monotonic())
 
     def offer(self, tasks: Sequence[Task]) -> None:
+        """Pass the tasks to Celery. The host counts them itself until the next report, so none is sent now."""
         refused, now = [], time.monotonic()
         with self._changed:
             for task in tasks:
@@ -237,7 +238,6 @@ class CeleryExecutor:
             self._hear(now)
         if refused:
             self._on_outcomes(refused)
-        self._on_capacity()
 
     def check(self, tasks: Sequence[Task]) -> None:
         raise AssertionError("none of the declared handlers has a check")
