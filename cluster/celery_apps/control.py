@@ -179,4 +179,4 @@ def purge(broker: Broker, queue: str) -> int:
 
 
 def _is_message_in(broker: Broker, queue: str, handler: str) -> bool:
-    return broker.queue_of(handler) == queue and split_handler(handler)[0] != ENDED
+    return bool(queue) and broker.queue_of(handler) == queue and split_handler(handler)[0] != ENDED

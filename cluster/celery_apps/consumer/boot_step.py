@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from celery import bootsteps, signals
@@ -32,6 +34,7 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
     def create(self, consumer: Any) -> None:
         """Start the connector, before the pool forks. Celery would only log any exception but `SystemExit`."""
         self._sessions: list[Deliveries] = []
+        self._admitted: set[Any] = set()
         try:
             check_queues(consumer.app.amqp.queues.consume_from.values())
             self._tasks = task_declarations(consumer.app.tasks)
@@ -39,7 +42,11 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
             self._connector.start()
         except (HandlerError, SettingsError) as error:
             raise SystemExit(f"celery worker cannot start: {error}") from None
-        prepare_celery(is_green=consumer.controller.pool_cls.is_green)
+        controller = consumer.controller
+        prepare_celery(is_green=controller.pool_cls.is_green)
+        consumer.on_task_request = controller._process_task  # `StartGate` replaces the semaphore, which can overfill
+        if wait := getattr(controller, "wait_for_soft_shutdown", None):  # new in Celery 5.5
+            controller.wait_for_soft_shutdown = partial(self._leave_and, wait, consumer)
         # Celery would log that it ignores the setting, which `Deliveries` honors.
         logging.getLogger("celery.worker.consumer.tasks").addFilter(_is_not_about_prefetch)
         signals.task_received.connect(self._received, sender=consumer)
@@ -47,7 +54,9 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def start(self, consumer: Any) -> None:
         """Return once the session is open, so that Celery's "ready" is true."""
-        deliveries = Deliveries(consumer, self._connector.open_link(), self._connector.guard, self._tasks)
+        deliveries = Deliveries(
+            consumer, self._connector.open_link(), self._connector.guard, self._tasks, self._admitted
+        )
         self._sessions.append(deliveries)
         while not deliveries.is_ready:
             state.maybe_shutdown()
@@ -60,6 +69,11 @@ class QuorateSession(bootsteps.StartStopStep):  # type: ignore[misc]
     def stop(self, consumer: Any) -> None:
         for deliveries in self._sessions[-1:]:
             deliveries.leave()
+
+    def _leave_and(self, wait: Callable[[], None], consumer: Any) -> None:
+        """A soft shutdown blocks the event loop before it stops this step, and must not look like a frozen worker."""
+        self.stop(consumer)
+        wait()
 
     def shutdown(self, consumer: Any) -> None:
         signals.task_received.disconnect(self._received, sender=consumer)

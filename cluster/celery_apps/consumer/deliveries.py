@@ -52,13 +52,17 @@ class _Delivery:
 
 
 class Deliveries:
-    """The messages of one session. `consumer` is Celery's, and `tasks` the result of `task_declarations`.
+    """The messages of one session.
+
+    `consumer` is Celery's, `tasks` is the result of `task_declarations`, and `admitted` is as for `StartGate`.
 
     Attributes:
         is_ready: Whether the session has been opened.
     """
 
-    def __init__(self, consumer: Any, link: Link, guard: GuardLink, tasks: Mapping[str, Handler]) -> None:
+    def __init__(
+        self, consumer: Any, link: Link, guard: GuardLink, tasks: Mapping[str, Handler], admitted: set[Any]
+    ) -> None:
         self.link = link
         self.is_ready = self._is_leaving = False
         self._consumer = consumer
@@ -68,15 +72,18 @@ class Deliveries:
         self._queues = [self._broker.qualify(queue.name) for queue in consumer.task_consumer.queues]
         self._undelivered: deque[Deliver] = deque()
         self._open: dict[int, _Delivery] = {}  # by tag
-        self._gate = StartGate(consumer.pool, link.send)
+        wake = consumer.connection.transport.wake if consumer.hub and consumer.pool.uses_semaphore else None
+        self._gate = StartGate(consumer.pool, admitted, link.send, wake)
         self._outlets = Outlets(consumer.pool, self._gate, link, guard, self._end)
         is_solo = isinstance(consumer.pool, solo.TaskPool)
         cancels = consumer.app.conf.worker_cancel_long_running_tasks_on_connection_loss
         link.send(links.Start(consumer.hostname, self._consume(), self._prefetch(), is_solo, bool(cancels)))
-        self._heartbeats = consumer.timer.call_repeatedly(HEARTBEAT_S, self.beat)
+        # In Celery 5.4, a second worker in one process gets the first one's hub, which does not run `consumer.timer`.
+        self._heartbeats = (consumer.hub or consumer).timer.call_repeatedly(HEARTBEAT_S, self.beat)
 
     def beat(self) -> None:
         self.link.send(links.Heartbeat())
+        self._gate.look_again()
 
     def _consume(self) -> links.Consume:
         order = {"priority": self._queues, "sorted": sorted(self._queues)}.get(self._broker.queue_order, [])
@@ -161,6 +168,9 @@ class Deliveries:
         while links.readable([self.link], 0) and self._read_last():
             pass
         self._stop([tag for tag, _ in self._runs()], interrupts=False)
+        for delivery in self._open.copy().values():
+            if delivery.request is not None and not delivery.request.has_started:
+                self._outlets.guard.release(delivery.run)  # or it would kill this process
         self.link.send(links.Close())
 
     def _read_last(self) -> bool:

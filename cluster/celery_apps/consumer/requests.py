@@ -15,6 +15,7 @@ from functools import partial
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
+from billiard.pool import ApplyResult
 from celery import exceptions
 from celery.concurrency import thread
 from celery.worker import state
@@ -22,7 +23,7 @@ from celery.worker import state
 from quorate.cluster.celery_apps.consumer import links
 from quorate.cluster.celery_apps.consumer.declarations import has_own_strategy
 from quorate.cluster.celery_apps.consumer.links import Ended, GuardLink, Link
-from quorate.cluster.celery_apps.consumer.programs import programs_of
+from quorate.cluster.celery_apps.consumer.programs import programs_of, programs_of_greenlet
 from quorate.cluster.celery_apps.consumer.start_gate import StartGate
 from quorate.cluster.celery_apps.messages import OPTIONS
 from quorate.cluster.celery_apps.publishing import lost_request
@@ -81,6 +82,7 @@ class FollowedRequest:
         self._outlets = outlets
         self._stopped_as: Status | None = None  # once it has been interrupted
         self._last_event = ""
+        self._job: Any = None
         self._is_withdrawn = self._is_requeued = self._has_returned = self._has_ended = False
         for name, wrapper in self._wrappers().items():
             setattr(request, name, partial(wrapper, getattr(request, name)))
@@ -108,18 +110,25 @@ class FollowedRequest:
                 kill_trees(self._programs())
             self._outlets.guard.release(run)
         self._outlets.gate.leave(self._request)
+        self._job = None
         for name in () if self._is_withdrawn else self._wrappers():
             vars(self._request).pop(name, None)
 
     def stop(self, status: Status | None) -> None:
         """Hand the task back if it has not reached the pool. Otherwise, given a `status`, interrupt it."""
-        self._is_withdrawn = not (self.is_submitted or has_own_strategy(self._request.task))
+        self._is_withdrawn = self._was_dropped() or not (self.is_submitted or has_own_strategy(self._request.task))
         if self._is_withdrawn:
             state.task_ready(self._request)
             self._outlets.end(Ended(self._run.tag, Status.RETURNED))
         elif status is not None:
             self._stopped_as = status
             self._interrupt()
+
+    def _was_dropped(self) -> bool:
+        """Return whether the pool has discarded the job before any process got it, as when the consumer stops."""
+        if isinstance(job := self._job, thread.ApplyResult):
+            return bool(job.f.cancelled())
+        return isinstance(job, ApplyResult) and job._job not in job._cache and not (self.has_started or job._scheduled_for)
 
     def _interrupt(self) -> None:
         """Kill the programs last, or the task would take their death for an error of its own."""
@@ -132,6 +141,8 @@ class FollowedRequest:
     def _programs(self) -> list[Any]:
         """Return the task's programs, unless it runs in a thread, whose programs are not told apart from the others."""
         runner = self._request.worker_pid
+        if self._outlets.pool.is_green:
+            return programs_of_greenlet(runner)
         return [] if runner in (None, os.getpid()) else programs_of(os.getpid(), runner)
 
     def _watch(self, pid: int) -> None:
@@ -145,15 +156,18 @@ class FollowedRequest:
             return None
         self.is_submitted = True  # first, because a signal handler may call `stop` at any moment
         if self._is_withdrawn:
+            self._outlets.gate.leave(self._request)
             state.task_ready(self._request)
-            raise exceptions.TaskRevokedError(self._request.id)  # frees its slot
+            raise exceptions.TaskRevokedError(self._request.id)
         self._watch(os.getpid())
         try:
-            job = execute(*args, **options)
+            job = self._job = execute(*args, **options)
         except Exception as error:
             self._left_pool(error)
             raise
-        if isinstance(job, thread.ApplyResult):
+        if self._has_ended:
+            self._job = None
+        elif isinstance(job, thread.ApplyResult):
             job.f.add_done_callback(lambda done: None if done.cancelled() else self._left_pool(done.exception()))
         elif self._outlets.pool.is_green and job is not None:  # the eventlet pool returns nothing
             job.link(lambda done: self._left_pool(done.exception))

@@ -1,21 +1,19 @@
 """Decides when a request that Celery wants to run may go to its pool.
 
-A worker that is cut off must start no prefetched message, because the cluster will deliver it again. A request therefore
-waits until the worker's node has been *heard*: it has sent something just before the request's turn, or since. A new
-delivery is such proof, so only a message that has waited needs a round trip.
+A request that is in a pool's own queue cannot be handed back, so it waits here for a free slot instead.
 
-The thread and green pools have no gate of their own, so requests also wait here for a free slot.
+A worker that is cut off must start no prefetched message, because the cluster will deliver it again. A request therefore
+also waits until the worker's node has been *heard*: it has sent something just before the request's turn, or since. A
+new delivery is such proof, so only a message that has waited needs a round trip.
 """
 
 from __future__ import annotations
 
 import math
 import time
-from collections import deque
+from collections import OrderedDict
 from collections.abc import Callable
 from typing import Any
-
-from celery.concurrency import thread
 
 from quorate.cluster.celery_apps.consumer import links
 
@@ -28,57 +26,58 @@ def pool_size(pool: Any) -> int:
 
 
 class StartGate:
-    """Celery's event loop calls this, and any thread may call `leave`. `ask` sends a message to the connector.
+    """Celery's event loop calls `enter` and `take`. Any thread may call the rest.
+
+    Args:
+        pool: Celery's pool.
+        admitted: The requests that are in it, including those of earlier sessions.
+        ask: Sends a message to the connector, whose answer wakes the event loop.
+        wake: Does that more cheaply, if the pool reports to the event loop.
 
     Attributes:
         heard_s: When the node was last heard.
     """
 
-    def __init__(self, pool: Any, ask: Callable[[links.Confirm], None]) -> None:
+    def __init__(
+        self, pool: Any, admitted: set[Any], ask: Callable[[links.Confirm], None], wake: Callable[[], None] | None
+    ) -> None:
         self.heard_s = -math.inf
         self._pool = pool
-        self._counts_slots = pool.is_green or isinstance(pool, thread.TaskPool)
+        self._admitted = admitted
         self._ask = ask
-        self._waiting: deque[Any] = deque()
-        self._admitted: set[Any] = set()
-        self._withdrawn: set[Any] = set()  # those that are still waiting
-        self._asked_s: float | None = None  # for the first waiting request
+        self._wake = wake or (lambda: ask(links.Confirm(time.monotonic() - FRESH_S)))
+        self._waiting: OrderedDict[Any, float | None] = OrderedDict()  # each with the `since_s` of its question
 
     def enter(self, request: Any) -> bool:
         """Return whether the request may start now. Otherwise `take` returns it later."""
         if request in self._admitted:
             return True
-        self._waiting.append(request)
+        self._waiting[request] = None
         return len(self._waiting) == 1 and self.take() is not None
 
     def take(self) -> Any:
-        """Return the next request to pass to the pool again, or None. The prefork pool keeps a slot until then."""
-        if not self._waiting:
+        """Return the next request to pass to the pool again, or None."""
+        request, asked_s = next(iter(self._waiting.items()), (None, None))
+        if request is None or len(self._admitted) >= pool_size(self._pool):
             return None
-        if (request := self._waiting[0]) in self._withdrawn:
-            self._withdrawn.remove(request)
-        elif self._has_slot() and self._is_heard():
+        since_s = time.monotonic() - FRESH_S if asked_s is None else asked_s
+        if self.heard_s >= since_s:
+            self._waiting.pop(request, None)
             self._admitted.add(request)
-        else:
-            return None
-        self._asked_s = None
-        return self._waiting.popleft()
+            return request
+        if asked_s is None:
+            self._waiting[request] = since_s
+            self._ask(links.Confirm(since_s))
+        return None
 
     def leave(self, request: Any) -> None:
         """Forget a request that has ended or was withdrawn."""
+        self._waiting.pop(request, None)
         if request in self._admitted:
             self._admitted.remove(request)
-            if self._counts_slots and self._waiting:  # the answer wakes the event loop
-                self._ask(links.Confirm(time.monotonic() - FRESH_S))
-        elif request in self._waiting:
-            self._withdrawn.add(request)
+            self.look_again()
 
-    def _has_slot(self) -> bool:
-        return not self._counts_slots or len(self._admitted) < pool_size(self._pool)
-
-    def _is_heard(self) -> bool:
-        since_s = time.monotonic() - FRESH_S if self._asked_s is None else self._asked_s
-        if self.heard_s < since_s and self._asked_s is None:
-            self._asked_s = since_s
-            self._ask(links.Confirm(since_s))
-        return self.heard_s >= since_s
+    def look_again(self) -> None:
+        """Have the event loop call `take` if a slot is free. Call this regularly, because the pool may have grown."""
+        if self._waiting and len(self._admitted) < pool_size(self._pool):
+            self._wake()

@@ -333,9 +333,9 @@ def test_a_queue_without_a_worker_has_a_length_and_can_be_purged(cluster, store)
     delayed = store.add.apply_async([1, 1], queue="unused", countdown=86_400)
     with kombu.Connection(store.app.conf.broker_url) as connection, connection.SimpleQueue("unused") as queue:
         until(lambda: queue.qsize() == 3, "the queue has three messages")
-        assert connection.default_channel.queue_purge("unused") == 3
+        assert connection.default_channel.queue_purge("unused") == 4
         until(lambda: queue.qsize() == 0, "the queue is empty")
-    assert cluster.client.status(cluster.client.find_alias(delayed.id)).state is TaskState.DELAYED
+    assert cluster.client.status(cluster.client.find_alias(delayed.id)).state is TaskState.CANCELLED
 
 
 def test_a_connection_without_a_cluster_fails():

@@ -22,6 +22,7 @@ app = Celery("bakery", backend=os.environ.get("BAKERY_BACKEND"), set_as_current=
 app.conf.update(
     task_queues=[Queue("celery"), *(Queue(name, Exchange("news", "topic"), "bread.#") for name in ("north", "south"))],
     task_default_priority=5,
+    worker_soft_shutdown_timeout=float(os.environ.get("BAKERY_SOFT_SHUTDOWN_S", 0)),
     broker_transport_options={"zero_is_highest": False},
     broker_connection_retry_on_startup="BAKERY_IMPATIENT" not in os.environ,
     worker_cancel_long_running_tasks_on_connection_loss="BAKERY_CANCELS" in os.environ,
@@ -99,7 +100,8 @@ def pipeline(self):
     """Run three programs, of which one is an orphan, and note each step while they run."""
     note("started", self.request.id)
     if "BAKERY_SUCCESSOR" not in os.environ:
-        subprocess.Popen("(sleep 600 &); sleep 600 | sleep 600", shell=True)
+        subprocess.Popen("sleep 600 &", shell=True)
+        subprocess.Popen("sleep 600 | sleep 600", shell=True, env=dict(os.environ))
         while True:
             note("step", self.request.id)
             time.sleep(0.2)

@@ -7,6 +7,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import kombu
 import pytest
@@ -14,6 +15,7 @@ from celery import Celery, Task
 from celery.exceptions import NotRegistered, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 
 from quorate import Refused, TaskState
+from quorate.cluster.client.submitting.new_tasks import new_task
 from quorate.cluster.local.free_ports import free_ports
 from quorate.cluster.local.node_command import QUORATE
 from tests.integration.celery_apps.consumer.bakery_cluster import APP, outcome, running
@@ -261,3 +263,23 @@ def test_both_kinds_of_worker_stay_in_their_namespace(bakery):
                     assert connection.default_channel.queue_purge("shared") == count
         finally:
             executor.terminate()
+
+
+def test_a_pool_that_replaces_its_processes_can_still_hand_back_a_large_backlog(bakery):
+    with bakery.worker("-c", "2", "--max-tasks-per-child", "1", "--prefetch-multiplier", "0") as worker:
+        bakery.client.pause(paused := f"handler:bakery.add@{worker.queue}")
+        sent = [worker.send("add", 1, 2, ignore_result=True) for _ in range(600)]
+        bakery.client.resume(paused)
+        until(lambda: worker.view().done >= 6, "processes have been replaced")
+        bakery.app.control.cancel_consumer(worker.queue, destination=[worker.name], reply=True, timeout=WITHIN_S)
+        keys = [bakery.key_of(each) for each in sent[::20]]
+        until(lambda: all(one.state is not TaskState.RUNNING for one in bakery.client.statuses(keys)), "all are back")
+        bakery.app.control.add_consumer(other := f"other {worker.queue}", destination=[worker.name])
+        assert outcome(bakery.tasks.add.apply_async([1, 2], queue=other)) == 3
+
+
+def test_the_empty_name_purges_no_queue(bakery):
+    key = bakery.client.submit_call(replace(new_task("native", []), awaits_handler=True)).key
+    with bakery.app.connection_for_write() as connection:
+        assert connection.default_channel.queue_purge("") == 0
+    assert bakery.client.status(key).state is TaskState.WAITING

@@ -112,6 +112,9 @@ def test_a_worker_that_is_cut_off_starts_no_prefetched_message(bakery, cable):
 
 def test_a_frozen_worker_is_not_ready_and_gives_up_its_tasks_but_a_busy_one_keeps_them(bakery):
     frozen, busy = bakery.start_worker("-c", "1"), bakery.start_worker("-P", "solo")
+    leaving = bakery.start_worker("-c", "1", BAKERY_SOFT_SHUTDOWN_S="300").until_ready()
+    bakery.noted("started", leaving.send("held_late", "thawed"))
+    leaving.process.send_signal(signal.SIGQUIT)
     bakery.noted("started", long := busy.until_ready().send("held_late", "thawed"))
     bakery.noted("started", frozen.until_ready().send("held", "thawed"))
     bakery.noted("received", prefetched := frozen.send("mark", "given up"))
@@ -120,7 +123,7 @@ def test_a_frozen_worker_is_not_ready_and_gives_up_its_tasks_but_a_busy_one_keep
     assert "heartbeat" in frozen.view().why_not_ready
     with bakery.worker("-P", "solo", queue=frozen.queue) as other:
         until(lambda: bakery.notes("given up"), "another worker has the message", within_s=120)
-    assert busy.view().state == "ready"
+    assert (busy.view().state, leaving.view().state) == ("ready", "stopping")
     os.kill(frozen.process.pid, signal.SIGCONT)
     bakery.release("thawed")
     assert (outcome(frozen.send("add", 1, 2)), outcome(long)) == (3, busy.name)

@@ -18,7 +18,7 @@ def asked():
 
 @pytest.fixture
 def gate(asked):
-    return StartGate(thread.TaskPool(1), asked.append)
+    return StartGate(thread.TaskPool(1), set(), asked.append, None)
 
 
 def test_a_request_waits_for_an_answer_however_late_that_is_read(gate, asked):
@@ -37,10 +37,10 @@ def test_a_request_waits_for_a_slot_and_the_end_of_a_task_wakes_the_event_loop(g
     assert (len(asked), gate.take(), gate.take()) == (1, "b", None)
 
 
-def test_a_withdrawn_request_passes_without_an_answer_and_takes_no_slot(gate):
+def test_a_withdrawn_request_takes_no_slot(gate):
     assert (gate.enter("a"), gate.enter("b")) == (False, False)
     gate.leave("a")
-    assert (gate.take(), gate.take()) == ("a", None)
+    assert gate.take() is None
     gate.heard_s = time.monotonic()
     assert gate.take() == "b"
 
