@@ -1,6 +1,6 @@
 """Finds and kills the processes of a Celery worker's tasks, including the programs that they have started.
 
-A *runner* is what runs a task: a process of the pool, a greenlet, or Celery's main process. A program's parent may have
+A task's *runner* is a process of the pool, a greenlet, or Celery's main process. A program's parent may have
 exited, so its environment has the ID of Celery's main process, a colon, and the name of its runner. As under Quorate's
 executor, a program that has left the session is spared.
 """
