@@ -128,7 +128,9 @@ class FollowedRequest:
         """Return whether the pool has discarded the job before any process got it, as when the consumer stops."""
         if isinstance(job := self._job, thread.ApplyResult):
             return bool(job.f.cancelled())
-        return isinstance(job, ApplyResult) and job._job not in job._cache and not (self.has_started or job._scheduled_for)
+        return (
+            isinstance(job, ApplyResult) and job._job not in job._cache and not (self.has_started or job._scheduled_for)
+        )
 
     def _interrupt(self) -> None:
         """Kill the programs last, or the task would take their death for an error of its own."""
