@@ -23,6 +23,7 @@ from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.unique_lookup import key_of_unique
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
+from quorate.cluster.testing.memory_aliases import FindingAliasTable, MemoryAliases
 from quorate.cluster.testing.memory_dead import MemoryDead
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules
@@ -43,6 +44,7 @@ from quorate.cluster.values.task import (
     TaskState,
     TaskStatus,
 )
+from quorate.cluster.values.timing import times_of
 from quorate.cluster.values.views import (
     DeadFilter,
     DeadPage,
@@ -111,8 +113,12 @@ class MemoryCluster(MemoryQueues):
         self._now_ms = now_ms
         self._cluster_id = f"{first_key:x}"
         self._arguments_of = arguments_of
-        self._ledger = SingleLedger([table, orders, orders.bursts, self._pauses], first_key=first_key)
-        self._dead = MemoryDead(self._ledger, now_ms=now_ms)
+        aliases = FindingAliasTable()
+        self._ledger = SingleLedger(
+            [table, orders, orders.bursts, self._pauses, aliases, aliases.changes], first_key=first_key
+        )
+        self._aliases = MemoryAliases(self._ledger, aliases, now_ms)
+        self._dead = MemoryDead(self._ledger, self._aliases, now_ms=now_ms)
         self.tasks = MemoryTasks(
             self._ledger, orders.bursts, self._pauses, handlers, now_ms=now_ms, on_dead=self._dead.append
         )
@@ -160,7 +166,7 @@ class MemoryCluster(MemoryQueues):
         return key_of_unique(self._ledger, value, self._now_ms())
 
     def find_alias(self, alias: str, *, timeout_s: float) -> int:
-        return self.tasks.aliases.get(alias, 0)
+        return self._aliases.key_of(alias)
 
     def count(self, keys: Sequence[range], *, only_finished: bool = False) -> tuple[TaskCounts, Sequence[int]]:
         return self.tasks.count(keys)
@@ -306,7 +312,7 @@ class MemoryCluster(MemoryQueues):
         """Submit one task, and add it to `submitted` if it is new or has replaced the arguments of a debounced task."""
         answer = self.tasks.submit(task)
         if answer.error is None and task.alias and not (task.unique and answer.was_bound):
-            self.tasks.aliases[task.alias] = answer.key
+            self._aliases.assign(task.alias, answer.key, times_of(task, self._now_ms())[0] or 0)
         if answer.error is None and (task.debounce_key or answer.key not in self._submitted):
             self._submitted[answer.key] = _submitted_task(task, answer.key, *self._arguments_of(task))
         return answer

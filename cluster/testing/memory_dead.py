@@ -20,6 +20,7 @@ from quorate.cluster.node.dependencies.links import retry_link
 from quorate.cluster.node.dependencies.losses import DISCARDED
 from quorate.cluster.node.dependencies.verdict import awaiting_retries
 from quorate.cluster.node.retries.retry_record import encode_copy
+from quorate.cluster.testing.memory_aliases import MemoryAliases
 from quorate.cluster.testing.memory_tasks import MemoryTasks
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.formats.dead_record import Settlement, Verb, encode_settlement
@@ -33,8 +34,9 @@ from quorate.consensus import SingleLedger
 class MemoryDead:
     """A dead-letter queue that returns all results in one page."""
 
-    def __init__(self, ledger: SingleLedger, *, now_ms: Callable[[], int]) -> None:
+    def __init__(self, ledger: SingleLedger, aliases: MemoryAliases, *, now_ms: Callable[[], int]) -> None:
         self._ledger = ledger
+        self._aliases = aliases
         self._now_ms = now_ms
         self._records: list[StoredRecord] = []
         self._settled: set[int] = set()
@@ -79,9 +81,11 @@ class MemoryDead:
             envelope = awaiting_retries(found.envelope, self._ledger, self._unsettled, page)
             tasks.store(new_key, encode_copy(retry_of_dead(envelope, view.key, self._now_ms())), found.priority)
             if found.alias:
-                tasks.aliases[found.alias] = new_key
+                self._aliases.assign(found.alias, new_key)
         else:
             tasks.lost[view.key] = DISCARDED
+            if found.alias:
+                self._aliases.release(found.alias, view.key)
         settlement = Settlement(
             verb=verb, place=view.place, who=who or "unknown", at_ms=self._now_ms(), new_key=new_key
         )

@@ -138,7 +138,6 @@ class MemoryTasks:
         self._due: list[tuple[int, int]] = []  # a heap of (due time, key); some of the tasks may have finished since
         self._dependents: dict[int, dict[int, None]] = {}  # the blocked keys, by the keys that they watch
         self.lost: dict[int, str] = {}  # the dead tasks that were discarded
-        self.aliases: dict[str, int] = {}
         self._results: dict[int, bytes] = {}
         self._dead_letters: dict[int, StoreDead] = {}
         self.ended_runs: list[EndedRun] = []  # in the order in which they ended
