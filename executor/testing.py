@@ -21,10 +21,10 @@ from __future__ import annotations
 
 import inspect
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import Any, Literal, TypedDict, Unpack, get_args
 
 from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.annotated_parameters import encode_for
@@ -45,6 +45,25 @@ from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.annotations import signature_of
 from quorate.executor.values.encoding.payload import decode_value, encode_value
 from quorate.executor.values.task import Answer, CheckResult, Progress, Sample, Task
+
+_Priority = Literal["high", "normal", "low"]
+
+
+class ContextValues(TypedDict, total=False):
+    """The values of a `Context` that a test can set. `Context` documents them."""
+
+    key: int
+    attempt: int
+    kind: str
+    tenant: str
+    priority: _Priority
+    after: Sequence[int]
+    metadata: bytes
+    trace: str
+    lost_attempts: int
+    is_last_attempt: bool
+    cancelled: bool
+    stopping: bool
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,6 +100,9 @@ def run(
     Any exception that the handler raises propagates to the caller. A batch handler receives a batch of one call, and an
     exception that it returns for that call is raised.
 
+    Any other keyword of `ContextValues`, such as `tenant`, sets that value of the context, unless the handler accepts
+    an argument of that name. Use `with_context` to pass both.
+
     Args:
         function: The handler, or any other function or coroutine function.
         *args: Positional arguments for the handler.
@@ -100,14 +122,25 @@ def run(
         HandlerError: The handler returned unfinished work, such as a list of coroutines, or a batch handler did not
             return one result.
     """
+    values = _take_context_values(function, kwargs)
+    return _run(function, args, kwargs, {"key": key, "attempt": attempt, "kind": kind, **values}, timeout_s)
+
+
+def _run(
+    function: Callable[..., Any],
+    args: tuple[object, ...],
+    kwargs: dict[str, object],
+    values: Mapping[str, Any],
+    timeout_s: float | None,
+) -> Ran:
     registration = _registered(function)
     call = HandlerCall(registration, registration.declaration.name)
+    key = values["key"]
     reports: list[Progress] = []
     costs: list[int | None] = [None]
-    failures = ATTEMPTS_MAX if registration.declaration.guarantee is Guarantee.AT_MOST_ONCE else None
-    context = context_of(
-        Task(0, key, attempt, call.handler, b"", kind, answered=attempt - 1, failures=failures),
-        call.retry,
+    context = _context(
+        call,
+        values,
         report=lambda done, total, note: reports.append(Progress(seq=0, key=key, done=done, total=total, note=note)),
         report_cost=costs.append,
     )
@@ -159,6 +192,8 @@ def check(
 ) -> CheckResult:
     """Call a handler's check in the calling thread, as a node would after a crash.
 
+    Other values of the context, such as `tenant`, are set as for `run`.
+
     Args:
         function: The handler whose check is called.
         *args: The task's positional arguments.
@@ -175,12 +210,23 @@ def check(
         HandlerError: The handler has no check.
         PayloadError: The arguments cannot be encoded.
     """
+    values = _take_context_values(function, kwargs)
+    return _check(function, args, kwargs, {"key": key, "attempt": attempt, "kind": kind, **values}, timeout_s)
+
+
+def _check(
+    function: Callable[..., Any],
+    args: tuple[object, ...],
+    kwargs: dict[str, object],
+    values: Mapping[str, Any],
+    timeout_s: float | None,
+) -> CheckResult:
     registration = check_as_handler(_registered(function))
     if registration is None:
         name = getattr(function, "__name__", function)
         raise HandlerError(f"handler {name!r} has no check; add one with @handler(check=...)")
     call = HandlerCall(registration, registration.declaration.name)
-    context = Context(key=key, attempt=attempt, handler=call.handler, kind=kind)
+    context = _context(call, values)
     try:
         positional, named = call.arguments(encode_for(function, args, kwargs), lambda: context)
     except InvalidCall as invalid:
@@ -191,6 +237,79 @@ def check(
     except TimeLimitExceeded:
         return CheckResult(Answer.UNKNOWN, f"the check did not answer within {limit_s:g} s")
     return CheckResult(Answer(answer), why)
+
+
+def with_context(**values: Unpack[ContextValues]) -> ContextRunner:
+    """Return a runner that sets values of the context, keeping them separate from the handler's arguments.
+
+    ```python
+    testing.with_context(tenant="acme", key=7).run(move_account, tenant="globex", key="eu")
+    ```
+
+    Args:
+        **values: The values of the context. The others have the defaults of `run` and `check`.
+
+    Returns:
+        A `ContextRunner` with the methods `run` and `check`. It can be reused.
+
+    Raises:
+        TypeError: A keyword is not one of `ContextValues`.
+    """
+    if unknown := values.keys() - ContextValues.__annotations__.keys():
+        known = ", ".join(ContextValues.__annotations__)
+        raise TypeError(f"with_context cannot set {min(unknown)!r}; use one of {known}")
+    return ContextRunner(values)
+
+
+class ContextRunner:
+    """Runs handlers and checks with the values that were passed to `with_context`."""
+
+    def __init__(self, values: ContextValues) -> None:
+        self._values = values
+
+    def run(self, function: Callable[..., Any], /, *args: object, **kwargs: object) -> Ran:
+        """Run a handler once, as `testing.run` does. All keywords go to the handler."""
+        return _run(function, args, kwargs, {"key": 1, "attempt": 1, **self._values}, None)
+
+    def check(self, function: Callable[..., Any], /, *args: object, **kwargs: object) -> CheckResult:
+        """Call a handler's check, as `testing.check` does. All keywords are the task's arguments."""
+        return _check(function, args, kwargs, {"key": 1, "attempt": 2, **self._values}, None)
+
+
+def _take_context_values(function: Callable[..., Any], kwargs: dict[str, object]) -> dict[str, object]:
+    """Remove and return the keywords that name a value of the context and that the handler does not accept."""
+    registration = _registered(function)
+    if registration.signature is None or registration.declaration.batch is not None:
+        return {}
+    parameters = registration.signature.parameters.values()
+    if any(each.kind is each.VAR_KEYWORD for each in parameters):
+        return {}
+    accepted = {each.name for each in parameters if each.kind in (each.POSITIONAL_OR_KEYWORD, each.KEYWORD_ONLY)}
+    return {name: kwargs.pop(name) for name in (kwargs.keys() & ContextValues.__annotations__.keys()) - accepted}
+
+
+def _context(call: HandlerCall, values: Mapping[str, Any], **callbacks: Any) -> Context:
+    """Return the context that a worker would create, with these `ContextValues`. `key` and `attempt` are required."""
+    rest = dict(values)
+    if rest.get("priority", "normal") not in get_args(_Priority):
+        raise ValueError(f"priority is {rest['priority']!r}; use one of {', '.join(get_args(_Priority))}")
+    is_cancelled, is_stopping = rest.pop("cancelled", False), rest.pop("stopping", False)
+    task = Task(
+        seq=0,
+        key=rest["key"],
+        attempt=rest["attempt"],
+        handler=call.handler,
+        arguments=b"",
+        trace=rest.pop("trace", ""),
+        answered=max(0, rest["attempt"] - 1 - rest.get("lost_attempts", 0)),
+        failures=ATTEMPTS_MAX if call.registered.declaration.guarantee is Guarantee.AT_MOST_ONCE else None,
+    )
+    context = context_of(
+        task, call.retry, is_cancelled=lambda: is_cancelled, is_stopping=lambda: is_stopping, **callbacks
+    )
+    for name, value in rest.items():
+        setattr(context, name, tuple(value) if isinstance(getattr(context, name), tuple) else value)
+    return context
 
 
 def _registered(function: Callable[..., Any]) -> RegisteredHandler:

@@ -2,6 +2,17 @@
 
 from quorate.cluster.testing.memory_clients import AsyncMemoryClient, MemoryClient, in_memory
 from quorate.cluster.testing.memory_cluster import SubmittedTask
-from quorate.executor.testing import Ran, check, run
+from quorate.executor.testing import ContextRunner, ContextValues, Ran, check, run, with_context
 
-__all__ = ["AsyncMemoryClient", "MemoryClient", "Ran", "SubmittedTask", "check", "in_memory", "run"]
+__all__ = [
+    "AsyncMemoryClient",
+    "ContextRunner",
+    "ContextValues",
+    "MemoryClient",
+    "Ran",
+    "SubmittedTask",
+    "check",
+    "in_memory",
+    "run",
+    "with_context",
+]

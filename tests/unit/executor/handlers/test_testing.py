@@ -16,8 +16,9 @@ from typing import Any
 
 import pytest
 
-from quorate.executor import Context, PayloadError, TimeLimitExceeded, handler
+from quorate.executor import Batch, Call, Context, PayloadError, Retry, TimeLimitExceeded, handler, testing
 from quorate.executor.testing import run
+from quorate.executor.values.task import Answer
 
 WITHIN_S = 20.0
 
@@ -183,3 +184,81 @@ def test_the_sample_tells_what_it_cost() -> None:
     sample = run(call).sample
     assert 0.02 <= sample.io_s <= sample.wall_s
     assert sample.cpu_s < 0.02
+
+
+CONTEXT_VALUES = {
+    "tenant": "acme",
+    "priority": "low",
+    "after": [4, 2],
+    "metadata": b"opaque",
+    "trace": "00-" + "1" * 32 + "-" + "2" * 16 + "-01",
+    "lost_attempts": 2,
+    "is_last_attempt": True,
+    "cancelled": True,
+    "stopping": True,
+}
+
+
+@pytest.mark.parametrize(("name", "value"), CONTEXT_VALUES.items())
+def test_a_keyword_sets_a_value_of_the_context(name: str, value: Any) -> None:
+    def read(context: Context) -> object:
+        return getattr(context, name)
+
+    assert run(read).value != value
+    assert run(read, **{name: value}).value == value
+
+
+def test_a_test_can_set_every_value_that_a_handler_can_read() -> None:
+    readable = {name for name in dir(Context) if not name.startswith("_") and not callable(getattr(Context, name))}
+    assert readable - {"handler", "io_s", "logger"} == set(testing.ContextValues.__annotations__)
+
+
+def test_a_keyword_that_the_handler_accepts_is_its_argument() -> None:
+    def named(context: Context, tenant: str) -> list[object]:
+        return [tenant, context.tenant]
+
+    def collected(context: Context, **data: str) -> list[object]:
+        return [data["tenant"], context.tenant]
+
+    @handler(name="testing-batch-tenant", batch=Batch(size=2))
+    def batched(calls: list[Call]) -> list[object]:
+        return [[call.kwargs["tenant"], call.context.tenant] for call in calls]
+
+    for function in (named, collected, batched):
+        assert run(function, tenant="mine").value == ["mine", ""]
+        assert testing.with_context(tenant="acme").run(function, tenant="mine").value == ["mine", "acme"]
+
+
+def test_with_context_leaves_every_keyword_to_the_handler() -> None:
+    def store(context: Context, key: str, timeout_s: int) -> list[object]:
+        return [key, timeout_s, context.key, context.after == (3,)]
+
+    assert testing.with_context(key=7, after=[3]).run(store, key="a", timeout_s=0).value == ["a", 0, 7, True]
+
+
+def test_a_lost_attempt_is_not_a_failure() -> None:
+    @handler(name="testing-lost", retry=Retry(max_attempts=2))
+    def is_last(context: Context) -> bool:
+        return context.is_last_attempt
+
+    assert [run(is_last, attempt=2, lost_attempts=lost).value for lost in (0, 1)] == [True, False]
+
+
+def test_a_check_gets_the_values_of_the_context_too() -> None:
+    def is_of_acme(context: Context, tenant: str = "") -> bool:
+        return context.tenant == "acme"
+
+    @handler(name="testing-checked", guarantee="exactly-once", check=is_of_acme)
+    def pay(context: Context) -> None: ...
+
+    assert testing.check(pay).answer is Answer.NOT_DONE
+    assert testing.check(pay, tenant="acme").answer is Answer.DONE
+    assert testing.with_context(tenant="acme").check(pay, tenant="mine").answer is Answer.DONE
+
+
+@pytest.mark.parametrize(
+    ("values", "message"), [({"tennant": "acme"}, "cannot set 'tennant'"), ({"priority": "hihg"}, "'hihg'")]
+)
+def test_an_invalid_value_of_the_context_is_refused(values: Any, message: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=message):
+        testing.with_context(**values).run(_nothing)
