@@ -26,7 +26,7 @@ invoiced = checks.email(
 
 
 @handler(guarantee="exactly-once", check=invoiced)
-def send_invoice(to: str, text: str, context: Context) -> None:
+def send_invoice(context: Context, to: str, text: str) -> None:
     mail = EmailMessage()
     mail["From"], mail["To"], mail["Bcc"], mail["Subject"] = "shop@example.com", to, ARCHIVE, "Your invoice"
     mail.set_content(text)

@@ -18,14 +18,14 @@ printed = checks.file(f"{FOLDER}/printed-{{key}}")
 
 
 @handler(guarantee="exactly-once", check=report)
-def write_report(rows: list[list[str]], context: Context) -> None:
+def write_report(context: Context, rows: list[list[str]]) -> None:
     with report.open(context) as file:  # the file appears under its final name only when it is complete
         for row in rows:
             file.write((";".join(row) + "\n").encode())
 
 
 @handler(guarantee="exactly-once", check=printed)
-def print_label(command: list[str], context: Context) -> None:
+def print_label(context: Context, command: list[str]) -> None:
     """Print a label. A printer cannot be queried, so after a crash an operator must verify whether it printed."""
     with printed.once(context):  # creates a marker file first, and renames it to the task's file afterward
         subprocess.run(command, check=True, timeout=30)

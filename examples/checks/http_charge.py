@@ -23,7 +23,7 @@ charged = checks.http(f"{URL}/charges/{{idempotency_key}}", headers=credentials)
 
 
 @handler(guarantee="exactly-once", check=charged)
-def charge(customer: str, cents: int, context: Context) -> None:
+def charge(context: Context, customer: str, cents: int) -> None:
     """Send the charge. The request is safe to repeat, because the service charges once per idempotency key."""
     request = urllib.request.Request(
         f"{URL}/charges",

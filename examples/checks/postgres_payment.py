@@ -26,19 +26,19 @@ paid_async = checks.async_sql(lambda: psycopg.AsyncConnection.connect(dsn(), **O
 
 
 @handler(guarantee="exactly-once", check=paid)
-def pay(order: str, cents: int, context: Context) -> None:
+def pay(context: Context, order: str, cents: int) -> None:
     with paid.transaction(context) as connection:
         connection.execute("INSERT INTO payments VALUES (%s, %s)", (order, cents))
 
 
 @handler(guarantee="exactly-once", check=paid_async)
-async def pay_async(order: str, cents: int, context: Context) -> None:
+async def pay_async(context: Context, order: str, cents: int) -> None:
     async with paid_async.transaction(context) as connection:
         await connection.execute("INSERT INTO payments VALUES (%s, %s)", (order, cents))
 
 
 @handler(guarantee="exactly-once", check=paid)
-def pay_in_my_own_transaction(order: str, cents: int, context: Context) -> None:
+def pay_in_my_own_transaction(context: Context, order: str, cents: int) -> None:
     """Record the payment with `mark`, which suits connections that come from a pool or another library."""
     with psycopg.connect(dsn(), **OPTIONS) as connection:  # commits on success, rolls back on an exception
         paid.mark(connection, context)

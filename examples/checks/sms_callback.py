@@ -34,7 +34,7 @@ sent = checks.callback(was_sent, settle_s=60)  # or by name: checks.callback("ex
 
 
 @handler(guarantee="exactly-once", check=sent)
-def send_sms(to: str, text: str, context: Context) -> None:
+def send_sms(context: Context, to: str, text: str) -> None:
     request = urllib.request.Request(
         f"{URL}/messages",
         data=json.dumps({"to": to, "text": text, "reference": f"shop-{context.key}"}).encode(),

@@ -32,12 +32,12 @@ def embed_text(calls: list[Call]) -> list[tuple[str, bytes]]:
 
 
 @handler
-def record_failure(key: int, args: list[Any], kwargs: dict[str, Any], error: str, context: Context) -> None:
+def record_failure(context: Context, key: int, args: list[Any], kwargs: dict[str, Any], error: str) -> None:
     store.set_error(context.tenant, args[0], error)
 
 
 @handler(on_dead=record_failure)
-def index_document(name: str, context: Context) -> None:
+def index_document(context: Context, name: str) -> None:
     """Submit the embedding of each chunk, and the task that publishes them. No worker waits for them."""
     tenant, scope = context.tenant, f"index:{context.key}"  # with this scope, a second run repeats no submit
     document = store.document(tenant, name)
@@ -52,5 +52,5 @@ def index_document(name: str, context: Context) -> None:
 
 
 @handler(on_dead=record_failure)  # it is also dead if one of its chunks is
-def publish_document(name: str, version: int, context: Context) -> None:
+def publish_document(context: Context, name: str, version: int) -> None:
     store.replace_chunks(context.tenant, name, version, client.group(context.after).values())

@@ -14,7 +14,7 @@ client = Client()
 
 
 @handler
-def validate_files(paths: list[str], verdict: str, context: Context) -> list[int]:
+def validate_files(context: Context, paths: list[str], verdict: str) -> list[int]:
     """Submit the parts and the final step. Return the parts' keys, which `cancel_parts` reads."""
     scope = f"validate:{context.key}"
     parts = client.submit_many(validate_file, [(context.key, path) for path in paths], unique_scope=scope)
@@ -42,6 +42,6 @@ def validate_file(job: int, path: str) -> None:
 
 
 @handler
-def write_verdict(verdict: str, context: Context) -> None:
+def write_verdict(context: Context, verdict: str) -> None:
     is_valid = client.group(context.after).progress().done == len(context.after)
     Path(verdict).write_text("valid" if is_valid else "failed")

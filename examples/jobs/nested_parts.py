@@ -13,7 +13,7 @@ client = Client()
 
 
 @handler
-def compress_tree(root: str, context: Context) -> None:
+def compress_tree(context: Context, root: str) -> None:
     job = f"compress:{context.key}"  # all tasks share this scope, because a part's own key changes with a retry
     first = client.options(unique_scope=job).submit(compress_folder, job, root)
     client.options(after=first, unique_scope=job).submit(join_level, job, root)
@@ -32,7 +32,7 @@ def compress_folder(job: str, folder: str) -> list[int]:
 
 
 @handler
-def join_level(job: str, root: str, context: Context) -> None:
+def join_level(context: Context, job: str, root: str) -> None:
     """Run after one level of the tree. Wait for the next level, or submit the final step if there is none."""
     added = sorted(key for keys in client.group(context.after).values() for key in keys)
     if added:
