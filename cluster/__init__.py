@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from quorate.cluster.client.async_client import AsyncClient
     from quorate.cluster.client.client import Client
     from quorate.cluster.client.handles import AsyncTaskGroup, AsyncTaskHandle, Finished, TaskGroup, TaskHandle
-    from quorate.cluster.client.submitting.new_tasks import new_task
+    from quorate.cluster.client.submitting.typed_new_task import new_task
     from quorate.cluster.node.node import Node
     from quorate.cluster.values.settings import NodeSettings
     from quorate.cluster.values.task import (
@@ -93,7 +93,7 @@ _LAZY_NAMES = {
     "client.async_client": ("AsyncClient",),
     "client.client": ("Client",),
     "client.handles": ("AsyncTaskGroup", "AsyncTaskHandle", "Finished", "TaskGroup", "TaskHandle"),
-    "client.submitting.new_tasks": ("new_task",),
+    "client.submitting.typed_new_task": ("new_task",),
     "node.node": ("Node",),
     "values.settings": ("NodeSettings",),
     "values.task": ("Cancellation", "CancelState", "NewTask", "Submitted", "TaskCounts", "TaskState", "TaskStatus"),

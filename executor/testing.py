@@ -24,7 +24,7 @@ import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from typing import Any, Literal, TypedDict, Unpack, get_args
+from typing import Any, Literal, TypedDict, Unpack
 
 from quorate.executor.errors import HandlerError, TimeLimitExceeded
 from quorate.executor.handlers.annotated_parameters import encode_for
@@ -46,7 +46,7 @@ from quorate.executor.values.annotations import signature_of
 from quorate.executor.values.encoding.payload import decode_value, encode_value
 from quorate.executor.values.task import Answer, CheckResult, Progress, Sample, Task
 
-_Priority = Literal["high", "normal", "low"]
+_PRIORITIES = ("high", "normal", "low")
 
 
 class ContextValues(TypedDict, total=False):
@@ -56,7 +56,7 @@ class ContextValues(TypedDict, total=False):
     attempt: int
     kind: str
     tenant: str
-    priority: _Priority
+    priority: Literal["high", "normal", "low"]
     after: Sequence[int]
     metadata: bytes
     trace: str
@@ -291,8 +291,8 @@ def _take_context_values(function: Callable[..., Any], kwargs: dict[str, object]
 def _context(call: HandlerCall, values: Mapping[str, Any], **callbacks: Any) -> Context:
     """Return the context that a worker would create, with these `ContextValues`. `key` and `attempt` are required."""
     rest = dict(values)
-    if rest.get("priority", "normal") not in get_args(_Priority):
-        raise ValueError(f"priority is {rest['priority']!r}; use one of {', '.join(get_args(_Priority))}")
+    if rest.get("priority", "normal") not in _PRIORITIES:
+        raise ValueError(f"priority is {rest['priority']!r}; use one of {', '.join(_PRIORITIES)}")
     is_cancelled, is_stopping = rest.pop("cancelled", False), rest.pop("stopping", False)
     task = Task(
         seq=0,

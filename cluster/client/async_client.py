@@ -17,10 +17,24 @@ from quorate.cluster.client.administration.settling import Settling
 from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, job_filters
 from quorate.cluster.client.caller import caller, utc_offset_s
-from quorate.cluster.client.client import Leading, P, R
+from quorate.cluster.client.client import P, R
 from quorate.cluster.client.client_state import ClientState
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
+from quorate.cluster.client.handler_types import (
+    A,
+    Argument,
+    B,
+    C,
+    ContextLast,
+    ContextLater,
+    D,
+    Given,
+    LeadingArguments,
+    OnlyContext,
+    UnverifiedArguments,
+    UnverifiedHandler,
+)
 from quorate.cluster.client.handles import TIMEOUT_S, AsyncTaskGroup, AsyncTaskHandle
 from quorate.cluster.client.result_types import Returned
 from quorate.cluster.client.schedule_calls import AsyncScheduleCalls
@@ -40,7 +54,16 @@ from quorate.cluster.client.submitting.submit_errors import accepted, warning_ca
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
-from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, OutputView, Submitted, TaskStatus
+from quorate.cluster.values.task import (
+    UNIQUE_FOR_S,
+    Cancellation,
+    GuaranteeName,
+    NewTask,
+    OutputView,
+    Submitted,
+    TaskStatus,
+    WhenDue,
+)
 from quorate.cluster.values.views import (
     DeadFilter,
     DeadPage,
@@ -65,7 +88,7 @@ from quorate.cluster.values.views import (
     UnfinishedPage,
     WorkerView,
 )
-from quorate.executor import Call, Context, decode_value
+from quorate.executor import Context, decode_value
 
 
 class AsyncClient(ClientState):
@@ -109,11 +132,29 @@ class AsyncClient(ClientState):
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> AsyncTaskHandle[R]: ...
     @overload
-    async def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
+    async def submit(self, handler: Callable[[*Given], R], /, *args: *Given) -> AsyncTaskHandle[R]: ...
     @overload
     async def submit(
-        self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any
-    ) -> AsyncTaskHandle[R]: ...
+        self, handler: ContextLast[*Given, Returned], /, *args: *Given, **kwargs: Any
+    ) -> AsyncTaskHandle[Returned]: ...
+    @overload
+    async def submit(
+        self,
+        handler: ContextLater[Returned, A, B, C, D],
+        a: Argument[A] = ...,
+        b: Argument[B] = ...,
+        c: Argument[C] = ...,
+        d: Argument[D] = ...,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> AsyncTaskHandle[Returned]: ...
+    @overload
+    async def submit(self, handler: OnlyContext[R], /) -> AsyncTaskHandle[R]: ...
+    @overload
+    async def submit(
+        self, handler: UnverifiedHandler[*Given, Returned], /, *args: Any, **kwargs: Any
+    ) -> AsyncTaskHandle[Returned]: ...
     @overload
     async def submit(
         self,
@@ -122,10 +163,10 @@ class AsyncClient(ClientState):
         kind: str = "",
         unique: str = "",
         unique_for_s: float = UNIQUE_FOR_S,
-        guarantee: str = "",
+        guarantee: GuaranteeName = "",
         delay_s: float = 0.0,
         at: datetime | None = None,
-        when_due: str = "run",
+        when_due: WhenDue = "run",
         expires_s: float = 0.0,
         **kwargs: Any,
     ) -> AsyncTaskHandle: ...
@@ -152,14 +193,68 @@ class AsyncClient(ClientState):
         """Send the concurrent single submits that the transport has batched."""
         return await self._run(self._conversation.submit(tasks, timeout_s, on_keys_assigned))
 
+    @overload
     async def submit_many(
         self,
-        handler: str | Callable[[list[Call]], Any] | Callable[..., Returned],
+        handler: Callable[[*Given], Returned],
+        arguments: Iterable[tuple[*Given]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self,
+        handler: Callable[[Context, *Given], Returned],
+        arguments: Iterable[tuple[*Given]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self,
+        handler: Callable[[*Given, Context], Returned],
+        arguments: Iterable[tuple[*Given]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self,
+        handler: ContextLater[Returned, A, B, C, D],
+        arguments: Iterable[LeadingArguments[A, B, C, D]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self,
+        handler: str | UnverifiedHandler[*Given, Returned],
+        arguments: Iterable[Arguments],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self,
+        handler: Callable[..., Returned],
+        arguments: Iterable[UnverifiedArguments],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> AsyncTaskGroup[Returned]: ...
+    async def submit_many(
+        self,
+        handler: HandlerOrName,
         arguments: Iterable[Arguments],
         *,
         unique_for_s: float = UNIQUE_FOR_S,
         **options: Unpack[SharedOptions],
-    ) -> AsyncTaskGroup[Returned]:
+    ) -> AsyncTaskGroup:
         """Submit one task per element of `arguments`. See `Client.submit_many`."""
         tasks = new_tasks(handler, arguments, unique_for_s=unique_for_s, **options)
         return self.group([answer.key for answer in accepted(await self.submit_tasks(tasks))])
@@ -457,19 +552,60 @@ class AsyncSubmitter:
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> AsyncTaskHandle[R]: ...
     @overload
-    async def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
+    async def submit(self, handler: Callable[[*Given], R], /, *args: *Given) -> AsyncTaskHandle[R]: ...
     @overload
     async def submit(
-        self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any
-    ) -> AsyncTaskHandle[R]: ...
+        self, handler: ContextLast[*Given, Returned], /, *args: *Given, **kwargs: Any
+    ) -> AsyncTaskHandle[Returned]: ...
+    @overload
+    async def submit(
+        self,
+        handler: ContextLater[Returned, A, B, C, D],
+        a: Argument[A] = ...,
+        b: Argument[B] = ...,
+        c: Argument[C] = ...,
+        d: Argument[D] = ...,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> AsyncTaskHandle[Returned]: ...
+    @overload
+    async def submit(self, handler: OnlyContext[R], /) -> AsyncTaskHandle[R]: ...
+    @overload
+    async def submit(
+        self, handler: UnverifiedHandler[*Given, Returned], /, *args: Any, **kwargs: Any
+    ) -> AsyncTaskHandle[Returned]: ...
     @overload
     async def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle: ...
-    async def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle:
+    async def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> AsyncTaskHandle:  # type: ignore[misc]
         """Submit a task with these options. All keywords go to the handler. See `Client.submit`."""
         return await self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
+    @overload
     async def submit_many(
-        self, handler: str | Callable[[list[Call]], Any] | Callable[..., Returned], arguments: Iterable[Arguments]
-    ) -> AsyncTaskGroup[Returned]:
+        self, handler: Callable[[*Given], Returned], arguments: Iterable[tuple[*Given]]
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self, handler: Callable[[Context, *Given], Returned], arguments: Iterable[tuple[*Given]]
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self, handler: Callable[[*Given, Context], Returned], arguments: Iterable[tuple[*Given]]
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self, handler: ContextLater[Returned, A, B, C, D], arguments: Iterable[LeadingArguments[A, B, C, D]]
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self, handler: str | UnverifiedHandler[*Given, Returned], arguments: Iterable[Arguments]
+    ) -> AsyncTaskGroup[Returned]: ...
+    @overload
+    async def submit_many(
+        self, handler: Callable[..., Returned], arguments: Iterable[UnverifiedArguments]
+    ) -> AsyncTaskGroup[Returned]: ...
+    async def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> AsyncTaskGroup:
         """Submit one task per element of `arguments`, with these options. See `Client.submit_many`."""
-        return await self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]
+        options: dict[str, Any] = {**self._options}  # `submit_many` refuses `unique` and `key` at run time
+        return await self._client.submit_many(handler, arguments, **options)

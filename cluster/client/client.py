@@ -20,6 +20,20 @@ from quorate.cluster.client.call_parts import CONCURRENT_CALLS
 from quorate.cluster.client.caller import caller
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
+from quorate.cluster.client.handler_types import (
+    A,
+    Argument,
+    B,
+    C,
+    ContextLast,
+    ContextLater,
+    D,
+    Given,
+    LeadingArguments,
+    OnlyContext,
+    UnverifiedArguments,
+    UnverifiedHandler,
+)
 from quorate.cluster.client.handles import TIMEOUT_S, TaskGroup, TaskHandle
 from quorate.cluster.client.result_types import Returned
 from quorate.cluster.client.schedule_calls import ScheduleCalls
@@ -39,8 +53,16 @@ from quorate.cluster.client.submitting.submit_errors import accepted, warning_ca
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
-from quorate.cluster.values.task import UNIQUE_FOR_S, Cancellation, NewTask, Submitted, TaskStatus
-from quorate.executor import Call, Context, decode_value
+from quorate.cluster.values.task import (
+    UNIQUE_FOR_S,
+    Cancellation,
+    GuaranteeName,
+    NewTask,
+    Submitted,
+    TaskStatus,
+    WhenDue,
+)
+from quorate.executor import Context, decode_value
 from quorate.executor.internal_api import waiting_for_tasks
 
 P = ParamSpec("P")  # a handler's parameters
@@ -104,9 +126,29 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> TaskHandle[R]: ...
     @overload
-    def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> TaskHandle: ...
+    def submit(self, handler: Callable[[*Given], R], /, *args: *Given) -> TaskHandle[R]: ...
     @overload
-    def submit(self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any) -> TaskHandle[R]: ...
+    def submit(
+        self, handler: ContextLast[*Given, Returned], /, *args: *Given, **kwargs: Any
+    ) -> TaskHandle[Returned]: ...
+    @overload
+    def submit(
+        self,
+        handler: ContextLater[Returned, A, B, C, D],
+        a: Argument[A] = ...,
+        b: Argument[B] = ...,
+        c: Argument[C] = ...,
+        d: Argument[D] = ...,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> TaskHandle[Returned]: ...
+    @overload
+    def submit(self, handler: OnlyContext[R], /) -> TaskHandle[R]: ...
+    @overload
+    def submit(
+        self, handler: UnverifiedHandler[*Given, Returned], /, *args: Any, **kwargs: Any
+    ) -> TaskHandle[Returned]: ...
     @overload
     def submit(
         self,
@@ -115,10 +157,10 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         kind: str = "",
         unique: str = "",
         unique_for_s: float = UNIQUE_FOR_S,
-        guarantee: str = "",
+        guarantee: GuaranteeName = "",
         delay_s: float = 0.0,
         at: datetime | None = None,
-        when_due: str = "run",
+        when_due: WhenDue = "run",
         expires_s: float = 0.0,
         **kwargs: Any,
     ) -> TaskHandle: ...
@@ -230,14 +272,68 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
         """Send the concurrent single submits that the transport has batched."""
         return self._run(self._conversation.submit(tasks, timeout_s, on_keys_assigned))
 
+    @overload
     def submit_many(
         self,
-        handler: str | Callable[[list[Call]], Any] | Callable[..., Returned],
+        handler: Callable[[*Given], Returned],
+        arguments: Iterable[tuple[*Given]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self,
+        handler: Callable[[Context, *Given], Returned],
+        arguments: Iterable[tuple[*Given]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self,
+        handler: Callable[[*Given, Context], Returned],
+        arguments: Iterable[tuple[*Given]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self,
+        handler: ContextLater[Returned, A, B, C, D],
+        arguments: Iterable[LeadingArguments[A, B, C, D]],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self,
+        handler: str | UnverifiedHandler[*Given, Returned],
+        arguments: Iterable[Arguments],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self,
+        handler: Callable[..., Returned],
+        arguments: Iterable[UnverifiedArguments],
+        *,
+        unique_for_s: float = ...,
+        **options: Unpack[SharedOptions],
+    ) -> TaskGroup[Returned]: ...
+    def submit_many(
+        self,
+        handler: HandlerOrName,
         arguments: Iterable[Arguments],
         *,
         unique_for_s: float = UNIQUE_FOR_S,
         **options: Unpack[SharedOptions],
-    ) -> TaskGroup[Returned]:
+    ) -> TaskGroup:
         """Submit one task per element of `arguments`, in batches of up to 1,000.
 
         The call is not atomic. If some tasks fail, the exception's `answers` has one `Submitted` per task. Those
@@ -429,17 +525,60 @@ class Submitter:
         self, handler: Callable[Concatenate[Context, P], R], /, *args: P.args, **kwargs: P.kwargs
     ) -> TaskHandle[R]: ...
     @overload
-    def submit(self, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any) -> TaskHandle: ...
+    def submit(self, handler: Callable[[*Given], R], /, *args: *Given) -> TaskHandle[R]: ...
     @overload
-    def submit(self, handler: Callable[[*Leading, Context], R], /, *args: Any, **kwargs: Any) -> TaskHandle[R]: ...
+    def submit(
+        self, handler: ContextLast[*Given, Returned], /, *args: *Given, **kwargs: Any
+    ) -> TaskHandle[Returned]: ...
+    @overload
+    def submit(
+        self,
+        handler: ContextLater[Returned, A, B, C, D],
+        a: Argument[A] = ...,
+        b: Argument[B] = ...,
+        c: Argument[C] = ...,
+        d: Argument[D] = ...,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> TaskHandle[Returned]: ...
+    @overload
+    def submit(self, handler: OnlyContext[R], /) -> TaskHandle[R]: ...
+    @overload
+    def submit(
+        self, handler: UnverifiedHandler[*Given, Returned], /, *args: Any, **kwargs: Any
+    ) -> TaskHandle[Returned]: ...
     @overload
     def submit(self, handler: str, /, *args: Any, **kwargs: Any) -> TaskHandle: ...
-    def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> TaskHandle:
+    def submit(self, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> TaskHandle:  # type: ignore[misc]
         """Submit a task with these options. All keywords go to the handler. See `Client.submit`."""
         return self._client.submit_call(call_task(handler, args, kwargs, **self._options))
 
+    @overload
     def submit_many(
-        self, handler: str | Callable[[list[Call]], Any] | Callable[..., Returned], arguments: Iterable[Arguments]
-    ) -> TaskGroup[Returned]:
+        self, handler: Callable[[*Given], Returned], arguments: Iterable[tuple[*Given]]
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self, handler: Callable[[Context, *Given], Returned], arguments: Iterable[tuple[*Given]]
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self, handler: Callable[[*Given, Context], Returned], arguments: Iterable[tuple[*Given]]
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self, handler: ContextLater[Returned, A, B, C, D], arguments: Iterable[LeadingArguments[A, B, C, D]]
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self, handler: str | UnverifiedHandler[*Given, Returned], arguments: Iterable[Arguments]
+    ) -> TaskGroup[Returned]: ...
+    @overload
+    def submit_many(
+        self, handler: Callable[..., Returned], arguments: Iterable[UnverifiedArguments]
+    ) -> TaskGroup[Returned]: ...
+    def submit_many(self, handler: HandlerOrName, arguments: Iterable[Arguments]) -> TaskGroup:
         """Submit one task per element of `arguments`, with these options. See `Client.submit_many`."""
-        return self._client.submit_many(handler, arguments, **self._options)  # type: ignore[misc]
+        options: dict[str, Any] = {**self._options}  # `submit_many` refuses `unique` and `key` at run time
+        return self._client.submit_many(handler, arguments, **options)

@@ -12,15 +12,27 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import fields
 from datetime import datetime
-from typing import Any, Generic, TypedDict, TypeVar, Unpack
+from typing import Any, Generic, Literal, TypedDict, TypeVar, Unpack, overload
 
+from quorate.cluster.client.handler_types import (
+    A,
+    B,
+    C,
+    ContextLater,
+    D,
+    Given,
+    LeadingArguments,
+    UnverifiedArguments,
+    UnverifiedHandler,
+)
 from quorate.cluster.client.operator_conversation import OperatorConversation
-from quorate.cluster.client.submitting.new_tasks import HandlerOrName, handler_name
+from quorate.cluster.client.submitting.new_tasks import Arguments, HandlerOrName, handler_name
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
+from quorate.cluster.values.task import GuaranteeName, Priority
 from quorate.cluster.values.timing import wall_ms
 from quorate.cluster.values.views import ScheduleView
-from quorate.executor import PayloadError
+from quorate.executor import Context, PayloadError
 from quorate.executor.internal_api import encode_for, model_refusal
 
 Handle = TypeVar("Handle")
@@ -34,14 +46,14 @@ class ScheduleOptions(TypedDict, total=False):
     every_s: float
     at: datetime | None
     zone: str
-    misfire: str
-    overlap: str
+    misfire: Literal["once", "skip", "all"]
+    overlap: Literal["allow", "skip", "queue"]
     jitter_s: float
     time_argument: str
     expires_s: float
     kind: str
-    priority: str
-    guarantee: str
+    priority: Priority
+    guarantee: GuaranteeName
 
 
 def new_schedule(
@@ -127,7 +139,74 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
     `run`, which creates a task on every call, are safe to repeat.
     """
 
+    @overload
     def add(
+        self,
+        name: str,
+        handler: Callable[[*Given], Any],
+        arguments: tuple[*Given],
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    def add(
+        self,
+        name: str,
+        handler: Callable[[Context, *Given], Any],
+        arguments: tuple[*Given],
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    def add(
+        self,
+        name: str,
+        handler: ContextLater[Any, A, B, C, D],
+        arguments: LeadingArguments[A, B, C, D],
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    def add(
+        self,
+        name: str,
+        handler: str | UnverifiedHandler[*Given, Any],
+        arguments: Arguments = (),
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    def add(
+        self,
+        name: str,
+        handler: Callable[..., Any],
+        arguments: UnverifiedArguments = (),
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload  # the schedule adds an argument
+    def add(
+        self,
+        name: str,
+        handler: Callable[..., Any],
+        arguments: Arguments,
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        time_argument: str,
+        **options: Any,
+    ) -> bool: ...
+    def add(  # type: ignore[misc]  # the last overload accepts any option
         self,
         name: str,
         handler: HandlerOrName,
@@ -245,7 +324,74 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
 class AsyncScheduleCalls(_ScheduleCallsBase[Handle]):
     """The schedules of a cluster, available as `AsyncClient.schedules`. The asyncio version of `ScheduleCalls`."""
 
+    @overload
     async def add(
+        self,
+        name: str,
+        handler: Callable[[*Given], Any],
+        arguments: tuple[*Given],
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    async def add(
+        self,
+        name: str,
+        handler: Callable[[Context, *Given], Any],
+        arguments: tuple[*Given],
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    async def add(
+        self,
+        name: str,
+        handler: ContextLater[Any, A, B, C, D],
+        arguments: LeadingArguments[A, B, C, D],
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    async def add(
+        self,
+        name: str,
+        handler: str | UnverifiedHandler[*Given, Any],
+        arguments: Arguments = (),
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload
+    async def add(
+        self,
+        name: str,
+        handler: Callable[..., Any],
+        arguments: UnverifiedArguments = (),
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        **options: Unpack[ScheduleOptions],
+    ) -> bool: ...
+    @overload  # the schedule adds an argument
+    async def add(
+        self,
+        name: str,
+        handler: Callable[..., Any],
+        arguments: Arguments,
+        *,
+        replace: bool = ...,
+        who: str | None = ...,
+        time_argument: str,
+        **options: Any,
+    ) -> bool: ...
+    async def add(  # type: ignore[misc]  # the last overload accepts any option
         self,
         name: str,
         handler: HandlerOrName,

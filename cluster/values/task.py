@@ -12,6 +12,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field, fields
 from hashlib import blake2b
+from typing import Literal
 
 from quorate.cluster.values.definition import option
 
@@ -22,6 +23,15 @@ UNIQUE_FOR_S = 86_400.0  # a day; duplicates usually arrive within minutes
 CELERY_MESSAGE = "celery_message"  # the keyword argument that holds a Celery message; operators do not see it
 COST_MAX = 10**12
 UNIQUE_FOR_MIN_S = 0.001  # sent instead of `unique_for_s=0`, because 0 on the wire means the default
+
+Priority = Literal["high", "normal", "low"]
+"""The values of the option `priority`."""
+GuaranteeName = Literal["", "at-least-once", "exactly-once", "at-most-once"]
+"""The values of the option `guarantee`. The empty string keeps the handler's guarantee."""
+WhenDue = Literal["run", "requeue"]
+"""The values of the option `when_due`."""
+RunIf = Literal["succeeded", "finished", "failed"]
+"""The values of the option `run_if`."""
 
 
 def digest_of(text: str) -> int:

@@ -128,10 +128,19 @@ def _mentioned(obj: Object) -> Iterator[Object]:
 
 
 def documented_overloads(function: Function) -> list[Function]:
-    """Return the overloads, unless they select by the type of `self`, which a signature in the manual does not show."""
-    overloads = list(function.overloads or ())
+    """Return the overloads, unless they select by the type of `self`, which a signature in the manual does not show.
+
+    Those that only let type checkers verify a task's arguments are left out too.
+    """
+    overloads = [each for each in function.overloads or () if not _verifies_arguments(each)]
     by_self = any("self" in each.parameters and each.parameters["self"].annotation for each in overloads)
-    return [] if by_self else overloads
+    return [] if by_self or len(overloads) < 2 else overloads
+
+
+def _verifies_arguments(overload: Function) -> bool:
+    annotations = [each.annotation for each in overload.parameters if isinstance(each.annotation, Expr)]
+    names = [part for each in annotations for part in each.iterate(flat=True) if isinstance(part, ExprName)]
+    return any(".handler_types." in name.canonical_path for name in names)
 
 
 def _annotations(obj: Object) -> Iterator[str | Expr | None]:

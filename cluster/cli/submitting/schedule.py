@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Sequence
 from dataclasses import asdict
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 import typer
 
@@ -22,6 +22,7 @@ from quorate.cluster.client.schedule_calls import FIRE_TIMES_SHOWN
 from quorate.cluster.client.submitting.json_tasks import parse_arguments
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Misfire, Overlap, cron_warnings
+from quorate.cluster.values.task import Priority
 from quorate.cluster.values.timing import read_moment
 from quorate.cluster.values.views import ScheduleView
 from quorate.executor import Guarantee, decode_arguments
@@ -112,7 +113,7 @@ def add_schedule(
         expires_s=expires_s,
         time_argument=time_argument,
         kind=kind,
-        priority=priority,
+        priority=cast(Priority, priority),  # the node validates it
         guarantee=guarantee.value if guarantee else "",
         replace=replace,
         who=who,

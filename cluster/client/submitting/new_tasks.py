@@ -30,7 +30,7 @@ from quorate.cluster.values.option_names import (
 )
 from quorate.cluster.values.refusals import why_invalid_cost
 from quorate.cluster.values.similar_tasks import SimilarTasks
-from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, NewTask
+from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, GuaranteeName, NewTask, Priority, RunIf, WhenDue
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError
 from quorate.executor.internal_api import DeclaredFunction, declared_function, encode_for, named_function, takes_by_name
@@ -44,12 +44,12 @@ class SharedOptions(TypedDict, total=False):
     """The task options that can apply to many tasks at once. `Client.options` documents them."""
 
     kind: str
-    priority: str
-    guarantee: str
+    priority: Priority
+    guarantee: GuaranteeName
     unique_scope: str
     delay_s: float
     at: datetime | None
-    when_due: str
+    when_due: WhenDue
     expires_s: float
     tenant: str
     order_key: str
@@ -57,7 +57,7 @@ class SharedOptions(TypedDict, total=False):
     debounce_key: str
     max_delay_s: float
     after: object
-    run_if: str
+    run_if: RunIf
     alias: str
 
 
@@ -87,21 +87,7 @@ def new_task(
     unique_for_s: float = UNIQUE_FOR_S,
     **options: Unpack[SharedOptions],
 ) -> NewTask:
-    """Build a task without submitting it, for `Client.submit_tasks` or `Client.submit_call`.
-
-    Args:
-        handler: A function decorated with `@handler`, or a handler's name.
-        arguments: A sequence of positional arguments or a mapping of keyword arguments.
-        unique: An idempotency key for deduplication.
-        unique_for_s: The deduplication window, in seconds.
-        **options: Further options, as for `Client.options`.
-
-    Returns:
-        The task, with its arguments encoded.
-
-    Raises:
-        Refused: The function is not a handler, the arguments cannot be serialized, or an option is invalid.
-    """
+    """Build one task. `typed_new_task.py` has the public version, which documents the parameters."""
     args, kwargs = _split(handler_name(handler), arguments)
     return call_task(handler, args, kwargs, unique=unique, unique_for_s=unique_for_s, **options)
 
