@@ -17,7 +17,7 @@ from quorate import Context, checks, handler
 URL = os.environ.get("SMS_URL", "https://sms.example.com")
 
 
-def was_sent(to: str, text: str, context: Context) -> bool | None:
+def was_sent(context: Context, to: str, text: str) -> bool | None:
     """Return True if the SMS was sent, False if it was not, or None if that is unknown.
 
     A check takes the same parameters as its handler. An exception counts as unknown.

@@ -59,6 +59,7 @@ class CallbackCheck:
         self._target = target
         self._function: Callable[..., CheckReturn | Awaitable[CheckReturn]] | None = None
         self._wants_context = False
+        self._context_index: int | None = None
         validate_settle_time(repr(self), is_fencing=is_fencing, settle_s=self.settle_s)
 
     def __repr__(self) -> str:
@@ -93,6 +94,7 @@ class CallbackCheck:
             if not callable(found):
                 raise HandlerLoadError(f"{self!r} is a {type(found).__name__} and cannot be called")
             self._wants_context = _has_context(found)
+            self._context_index = _context_index(found) if self._wants_context else None
             self._function = found
         return self._function
 
@@ -108,6 +110,8 @@ class CallbackCheck:
             The function's return value.
         """
         function = self.load()
+        if (index := self._context_index) is not None and len(args) >= index:
+            return function(*args[:index], context, *args[index:], **kwargs)
         return function(*args, **kwargs, **({"context": context} if self._wants_context else {}))
 
 
@@ -138,6 +142,13 @@ def is_coroutine(check: Check) -> bool:
     if isinstance(check, CallbackCheck):
         return check.is_coroutine
     return inspect.iscoroutinefunction(type(check).__call__)
+
+
+def _context_index(function: Callable[..., object]) -> int | None:
+    """Return the position of the function's `context` parameter, or `None` if it is keyword-only."""
+    parameters = signature_of(function).parameters
+    is_keyword_only = parameters["context"].kind is inspect.Parameter.KEYWORD_ONLY
+    return None if is_keyword_only else list(parameters).index("context")
 
 
 def _has_context(function: Callable[..., object]) -> bool:

@@ -215,3 +215,18 @@ def test_only_the_error_of_a_row_that_is_there_is_a_duplicate() -> None:
     assert is_duplicate(sqlite3.IntegrityError())
     assert is_duplicate(UniqueViolationError())
     assert not is_duplicate(sqlite3.OperationalError("database is locked"))
+
+
+@pytest.mark.parametrize(
+    "function",
+    [
+        lambda context, to, text: (context.attempt, to, text) == (3, "me", "hi"),
+        lambda context, /, to, text: (context.attempt, to, text) == (3, "me", "hi"),
+        lambda to, context, text: (context.attempt, to, text) == (3, "me", "hi"),
+        lambda to, text, context: (context.attempt, to, text) == (3, "me", "hi"),
+    ],
+)
+def test_a_function_may_take_the_context_in_any_position(function: Any) -> None:
+    check = checks.callback(function)
+    assert ask(check, CONTEXT, ["me", "hi"]) == CheckResult(Answer.DONE)
+    assert ask(check, CONTEXT, [], {"to": "me", "text": "hi"}) == CheckResult(Answer.DONE)
