@@ -14,7 +14,7 @@ from quorate.cluster.client.client import Client
 from quorate.cluster.client.submitting.typed_new_task import new_task
 from quorate.cluster.outbox.outbox import Outbox
 from quorate.cluster.values.task import Priority
-from quorate.executor import Batch, Call, Context, convert, handler
+from quorate.executor import Batch, Call, Context, Guarantee, Lane, convert, handler
 
 
 @dataclass
@@ -217,3 +217,19 @@ def misspelled_options_are_rejected(client: Client) -> None:
     client.submit("charge", 1, when_due="now")  # type: ignore[call-overload]
     client.schedules.add("nightly", "charge", cron="@daily", misfire="never")  # type: ignore[call-overload]
     client.schedules.add("nightly", "charge", cron="@daily", overlap="wait")  # type: ignore[call-overload]
+    handler(lane="io")  # type: ignore[call-overload]
+    handler(guarantee="exactly once")  # type: ignore[call-overload]
+    handler(check_when="never")  # type: ignore[call-overload]
+
+
+def the_outbox_verifies_a_submit_too(outbox: Outbox) -> None:
+    outbox.submit(None, resize, 64)
+    outbox.submit(None, translate, "text", "de")
+    outbox.options(cost=2).submit(None, clean_up)
+    outbox.submit(None, resize, "wide")  # type: ignore[arg-type]
+    outbox.options(cost=2).submit(None, translate, 1)  # type: ignore[arg-type]
+    outbox.submit(None, "charge", 1, when_due="now")  # type: ignore[call-overload]
+
+
+def a_handler_takes_the_enums_too() -> None:
+    handler(lane=Lane.IO_LONG, guarantee=Guarantee.AT_MOST_ONCE)

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from functools import cached_property, partial
-from typing import Any, Concatenate, ParamSpec, TypeVar, TypeVarTuple, Unpack, overload
+from typing import Any, Concatenate, ParamSpec, TypeVar, Unpack, overload
 
 from quorate.cluster.client.administration.blocking_calls import Value
 from quorate.cluster.client.administration.controls import ControlMethods
@@ -67,7 +67,6 @@ from quorate.executor.internal_api import waiting_for_tasks
 
 P = ParamSpec("P")  # a handler's parameters
 R = TypeVar("R")
-Leading = TypeVarTuple("Leading")  # the parameters before a final `context`, which type checkers cannot verify
 
 
 class Client(MemberMethods, ControlMethods, TaskMethods):

@@ -14,7 +14,19 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Concatenate, Unpack, overload
 
-from quorate.cluster.client.client import Client, Leading, P
+from quorate.cluster.client.client import Client, P
+from quorate.cluster.client.handler_types import (
+    A,
+    Argument,
+    B,
+    C,
+    ContextLast,
+    ContextLater,
+    D,
+    Given,
+    OnlyContext,
+    UnverifiedHandler,
+)
 from quorate.cluster.client.submitting.new_tasks import (
     Arguments,
     HandlerOrName,
@@ -32,8 +44,8 @@ from quorate.cluster.outbox.outbox_table import TABLE, OutboxRow, OutboxTable, r
 from quorate.cluster.outbox.relay import KEYS_S, Relay
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.similar_tasks import must_arrive_in_order
-from quorate.cluster.values.task import UNIQUE_FOR_S, NewTask, Submitted
-from quorate.executor import Call, Context
+from quorate.cluster.values.task import UNIQUE_FOR_S, GuaranteeName, NewTask, Submitted, WhenDue
+from quorate.executor import Context
 
 SKIP_RESERVING_S = 5.0  # after a failed key reservation, transactions skip reserving for this long
 REFUSED_MAX = 1000  # rows that `Outbox.refused` returns
@@ -82,12 +94,29 @@ class Outbox:
         self, connection: Any, handler: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
     ) -> int | None: ...
     @overload
+    def submit(self, connection: Any, handler: Callable[[*Given], Any], /, *args: *Given) -> int | None: ...
+    @overload
     def submit(
-        self, connection: Any, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any
+        self, connection: Any, handler: ContextLast[*Given, Any], /, *args: *Given, **kwargs: Any
     ) -> int | None: ...
     @overload
     def submit(
-        self, connection: Any, handler: Callable[[*Leading, Context], Any], /, *args: Any, **kwargs: Any
+        self,
+        connection: Any,
+        handler: ContextLater[Any, A, B, C, D],
+        a: Argument[A] = ...,
+        b: Argument[B] = ...,
+        c: Argument[C] = ...,
+        d: Argument[D] = ...,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> int | None: ...
+    @overload
+    def submit(self, connection: Any, handler: OnlyContext[Any], /) -> int | None: ...
+    @overload
+    def submit(
+        self, connection: Any, handler: UnverifiedHandler[*Given, Any], /, *args: Any, **kwargs: Any
     ) -> int | None: ...
     @overload
     def submit(
@@ -99,14 +128,14 @@ class Outbox:
         kind: str = "",
         unique: str = "",
         unique_for_s: float = UNIQUE_FOR_S,
-        guarantee: str = "",
+        guarantee: GuaranteeName = "",
         delay_s: float = 0.0,
         at: datetime | None = None,
-        when_due: str = "run",
+        when_due: WhenDue = "run",
         expires_s: float = 0.0,
         **kwargs: Any,
     ) -> int | None: ...
-    @with_last_signature
+    @with_last_signature  # type: ignore[misc]
     def submit(self, connection: Any, handler: HandlerOrName, /, *args: Any, **keywords: Any) -> int | None:
         """Write a task to the outbox in the connection's open transaction.
 
@@ -328,16 +357,33 @@ class OutboxSubmitter:
         self, connection: Any, handler: Callable[Concatenate[Context, P], Any], /, *args: P.args, **kwargs: P.kwargs
     ) -> int | None: ...
     @overload
+    def submit(self, connection: Any, handler: Callable[[*Given], Any], /, *args: *Given) -> int | None: ...
+    @overload
     def submit(
-        self, connection: Any, handler: Callable[[list[Call]], Any], /, *args: Any, **kwargs: Any
+        self, connection: Any, handler: ContextLast[*Given, Any], /, *args: *Given, **kwargs: Any
     ) -> int | None: ...
     @overload
     def submit(
-        self, connection: Any, handler: Callable[[*Leading, Context], Any], /, *args: Any, **kwargs: Any
+        self,
+        connection: Any,
+        handler: ContextLater[Any, A, B, C, D],
+        a: Argument[A] = ...,
+        b: Argument[B] = ...,
+        c: Argument[C] = ...,
+        d: Argument[D] = ...,
+        /,
+        *args: Any,
+        **kwargs: Any,
+    ) -> int | None: ...
+    @overload
+    def submit(self, connection: Any, handler: OnlyContext[Any], /) -> int | None: ...
+    @overload
+    def submit(
+        self, connection: Any, handler: UnverifiedHandler[*Given, Any], /, *args: Any, **kwargs: Any
     ) -> int | None: ...
     @overload
     def submit(self, connection: Any, handler: str, /, *args: Any, **kwargs: Any) -> int | None: ...
-    def submit(self, connection: Any, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> int | None:
+    def submit(self, connection: Any, handler: HandlerOrName, /, *args: Any, **kwargs: Any) -> int | None:  # type: ignore[misc]
         """Write a task with these options. All keywords go to the handler. See `Outbox.submit`."""
         return self._outbox.submit_call(connection, call_task(handler, args, kwargs, **self._options))
 

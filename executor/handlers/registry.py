@@ -9,7 +9,7 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from quorate.executor.errors import HandlerError
 from quorate.executor.handlers.batch import ANY_PARAMETERS, Batch
@@ -18,12 +18,13 @@ from quorate.executor.handlers.check_option import read_check
 from quorate.executor.handlers.declaration import Handler, parse_lane
 from quorate.executor.handlers.declared_functions import declared_function, note_handler
 from quorate.executor.handlers.foreign import ForeignCalls
-from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, parse_guarantee
+from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, Guarantee, parse_guarantee
 from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.parameters import describe_parameters, misfit
 from quorate.executor.handlers.return_values import returns_none
 from quorate.executor.retries import Retry
 from quorate.executor.values.annotations import signature_of
+from quorate.executor.values.task import Lane
 
 if TYPE_CHECKING:
     from quorate.executor.checks import Check
@@ -79,10 +80,10 @@ def handler(function: F, /) -> F: ...
 def handler(
     *,
     name: str | None = None,
-    lane: str | None = None,
-    guarantee: str | None = None,
+    lane: Literal["cpu-short", "cpu-long", "io-short", "io-long"] | Lane | None = None,
+    guarantee: Literal["at-least-once", "exactly-once", "at-most-once"] | Guarantee | None = None,
     check: CheckGiven | None = None,
-    check_when: str = "recovery",
+    check_when: Literal["recovery", "always"] = "recovery",
     check_timeout_s: float = CHECK_TIMEOUT_S,
     settle_s: float | None = None,
     timeout_s: float | None = None,
@@ -106,10 +107,10 @@ def handler(
     /,
     *,
     name: str | None = None,
-    lane: str | None = None,
-    guarantee: str | None = None,
+    lane: Literal["cpu-short", "cpu-long", "io-short", "io-long"] | Lane | None = None,
+    guarantee: Literal["at-least-once", "exactly-once", "at-most-once"] | Guarantee | None = None,
     check: CheckGiven | None = None,
-    check_when: str = "recovery",
+    check_when: Literal["recovery", "always"] = "recovery",
     check_timeout_s: float = CHECK_TIMEOUT_S,
     settle_s: float | None = None,
     timeout_s: float | None = None,
@@ -135,7 +136,7 @@ def handler(
 
     ```python
     @handler(timeout_s=30, retry=Retry(max_attempts=5))
-    def send_mail(to: str, context: Context) -> None: ...
+    def send_mail(context: Context, to: str) -> None: ...
     ```
 
     By default, a plain function has its worker process to itself while it runs, so it does not need to be thread-safe.
