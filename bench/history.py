@@ -6,7 +6,7 @@ The history is a Kafka topic that lists finished runs. Each record is a *block* 
 
 The size per run is measured at several task rates, from a block with one second of runs plus 70 bytes of Kafka
 overhead. The node's search code runs against a real broker. It looks for a task key (its ID) and for an error text,
-neither of which occurs. The search for the error text has to open every block.
+neither of which occurs. The search for the error text has to open every block. `bench.search` times whole searches.
 """
 
 from __future__ import annotations
@@ -21,10 +21,13 @@ from quorate.cluster.kafka.topics.topic_admin import ensure_topics
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
-from quorate.cluster.values.formats.envelope import Envelope, encode_envelope
+from quorate.cluster.node.lifecycle.live_task import Record, Terms
 from quorate.cluster.values.formats.history_block import EndedRun, RunState, encode_block
+from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import RecordOrigin
 from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import TaskFilter
+from quorate.executor import Guarantee, Task, encode_arguments
 
 KAFKA_BYTES = 70  # overhead of a batch with one record
 START_MS = 1_800_000_000_000
@@ -54,6 +57,7 @@ def runs(count: int, *, are_failing: bool) -> list[EndedRun]:
                 run_ms=rng.randrange(200),
                 error=error,
                 again_ms=int(at_ms) + rng.randrange(10**5) if are_failing else 0,
+                arguments_text=f"{rng.randrange(10**6)}, to='user{rng.randrange(10**5)}@example.com'",
             )
         )
     return found
@@ -65,12 +69,12 @@ def bytes_per_run(count: int, *, are_failing: bool) -> float:
 
 def recording_us_per_run() -> float:
     """Return the CPU time to record one run and encode it in its block."""
-    # The record of a task. The arguments are msgpack for `[[], {}]`.
-    value = encode_envelope(Envelope(handler="noop", arguments=b"\x92\x90\x80", submitted_ms=START_MS))
-    run_buffer, keys = HistoryBuffer(), range(1, 1 + BLOCK_RUNS)
+    origin, terms = RecordOrigin(QueueId("noop"), "", 0, 0), Terms(guarantee=Guarantee.AT_LEAST_ONCE)
+    tasks = (Task(key, key, 1, "noop", encode_arguments([key], {})) for key in range(1, 1 + BLOCK_RUNS))
+    run_buffer, records = HistoryBuffer(), [Record(task, 0, origin, 0, terms, submitted_ms=START_MS) for task in tasks]
     before = time.process_time()
     for _ in range(RECORDED_RUNS // BLOCK_RUNS):
-        run_buffer.record_batch(keys, [value] * BLOCK_RUNS, RunState.DONE)
+        run_buffer.record_batch(records, [1] * BLOCK_RUNS, RunState.DONE, {})
         recorded, _skipped = run_buffer.take()
         encode_block("node1", recorded)
     return (time.process_time() - before) * 1e6 / RECORDED_RUNS

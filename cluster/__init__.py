@@ -55,7 +55,7 @@ if TYPE_CHECKING:
         TaskState,
         TaskStatus,
     )
-    from quorate.cluster.values.views import DeadFilter, TaskFilter
+    from quorate.cluster.values.views import DeadFilter, TaskFilter, TaskQuery
 
 __all__ = [
     "AmbiguousOptionWarning",
@@ -81,6 +81,7 @@ __all__ = [
     "TaskFilter",
     "TaskGroup",
     "TaskHandle",
+    "TaskQuery",
     "TaskState",
     "TaskStatus",
     "Unavailable",
@@ -97,7 +98,7 @@ _LAZY_NAMES = {
     "node.node": ("Node",),
     "values.settings": ("NodeSettings",),
     "values.task": ("Cancellation", "CancelState", "NewTask", "Submitted", "TaskCounts", "TaskState", "TaskStatus"),
-    "values.views": ("DeadFilter", "TaskFilter"),
+    "values.views": ("DeadFilter", "TaskFilter", "TaskQuery"),
 }
 __getattr__ = lazy_names(globals(), _LAZY_NAMES)
 

@@ -27,6 +27,7 @@ navigation = {
             "use/batch-handlers",
             "use/models",
             "use/submitting",
+            "use/search",
             "use/guarantees",
             "use/checks",
             "use/retries",

@@ -28,6 +28,8 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.entry_points import entry_points as entry_points
     from quorate.executor.handlers.foreign import ForeignError as ForeignError
     from quorate.executor.handlers.guarantee import check_name as check_name
+    from quorate.executor.handlers.hidden_arguments import hidden_arguments as hidden_arguments
+    from quorate.executor.handlers.hidden_arguments import secret_positions as secret_positions
     from quorate.executor.handlers.hooks import CHECK_VARIABLE as CHECK_VARIABLE
     from quorate.executor.handlers.hooks import is_checking as is_checking
     from quorate.executor.handlers.hooks import on_modules_loaded as on_modules_loaded
@@ -86,6 +88,7 @@ if TYPE_CHECKING:
     from quorate.executor.scheduling.capacity.snapshot import Snapshot as Snapshot
     from quorate.executor.scheduling.lanes.handler_queue import CALL_BYTES_MAX as CALL_BYTES_MAX
     from quorate.executor.values import traces as traces
+    from quorate.executor.values.current_task import CURRENT_TASK as CURRENT_TASK
     from quorate.executor.values.encoding.canonical import canonical_arguments as canonical_arguments
     from quorate.executor.values.encoding.canonical import sort_key as sort_key
     from quorate.executor.values.encoding.payload import CallShape as CallShape
@@ -105,6 +108,10 @@ if TYPE_CHECKING:
     from quorate.executor.values.key_sequence import key_runs as key_runs
     from quorate.executor.values.key_sequence import pack_keys as pack_keys
     from quorate.executor.values.key_sequence import unpack_keys as unpack_keys
+    from quorate.executor.values.secret_names import ALL_ARGUMENTS as ALL_ARGUMENTS
+    from quorate.executor.values.secret_names import SECRET_NAME as SECRET_NAME
+    from quorate.executor.values.secret_names import SECRET_STEMS as SECRET_STEMS
+    from quorate.executor.values.secret_names import is_secret_name as is_secret_name
     from quorate.executor.values.stats import RunningTask as RunningTask
     from quorate.executor.values.task import LogForm as LogForm
     from quorate.executor.values.text.log_lines import LoggedTask as LoggedTask
@@ -134,6 +141,9 @@ _NAMES = {  # module -> the names that it provides
     "handlers.declaration": ("NAME_CHARS_MAX",),
     "handlers.declared_functions": ("DeclaredFunction", "declared_function", "named_function"),
     "handlers.entry_points": ("entry_points",),
+    "handlers.hidden_arguments": ("hidden_arguments", "secret_positions"),
+    "values.current_task": ("CURRENT_TASK",),
+    "values.secret_names": ("ALL_ARGUMENTS", "SECRET_NAME", "SECRET_STEMS", "is_secret_name"),
     "handlers.guarantee": ("check_name",),
     "handlers.hooks": ("CHECK_VARIABLE", "is_checking", "on_modules_loaded"),
     "engine.source_versions": ("SHARED_VERSION",),

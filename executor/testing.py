@@ -58,6 +58,7 @@ class ContextValues(TypedDict, total=False):
     tenant: str
     priority: Literal["high", "normal", "low"]
     after: Sequence[int]
+    tags: Sequence[str]
     metadata: bytes
     trace: str
     lost_attempts: int

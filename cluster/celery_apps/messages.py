@@ -30,11 +30,12 @@ Packed = list[Any]  # a message's JSON text without its body, and the body
 OPTIONS = "quorate"  # the option of a Celery task, or of one call, that holds Quorate's own options
 IS_DUPLICATE = "quorate_is_duplicate"  # the property of a message that only tells Celery that its ID will not run
 QUEUE = "quorate_queue"  # the property in which `celery worker` finds the queue of a message
+LINEAGE = "quorate_lineage"  # the property in which it finds the key and the tags of its task
 REVOCATION = "celery.revocation"  # the handler of the tasks whose idempotency keys record revocations
 
 MESSAGE_BYTES_MAX = PAYLOAD_BYTES_MAX - 20_000  # leaves room for the descriptions, and for the error in `ENDED`
 DESCRIPTION_CHARACTERS_MAX = 1024
-INHERITED_OPTIONS = frozenset({"tenant", "order_key", "cost", "kind", "priority", "guarantee"})  # by a retry
+INHERITED_OPTIONS = frozenset({"tenant", "order_key", "cost", "kind", "priority", "guarantee", "tags"})  # by a retry
 CALL_OPTIONS = INHERITED_OPTIONS | {"unique", "unique_for_s", "when_due"}
 
 

@@ -17,6 +17,7 @@ from quorate.cluster.celery_apps.broker import Broker
 from quorate.cluster.celery_apps.consumer.connector_process import connector_for
 from quorate.cluster.celery_apps.consumer.links import Retried
 from quorate.cluster.celery_apps.messages import (
+    LINEAGE,
     OPTIONS,
     QUEUE,
     Message,
@@ -26,6 +27,8 @@ from quorate.cluster.celery_apps.messages import (
     task_of,
 )
 from quorate.cluster.values.errors import Refused, Unavailable
+from quorate.cluster.values.tags import inherit
+from quorate.cluster.values.task import NewTask
 from quorate.executor import Fault, Guarantee, RetryLater
 from quorate.executor.internal_api import class_names
 
@@ -66,7 +69,7 @@ def publish(broker: Broker, queues: list[str], message: Message, timeout_s: floa
     for queue in map(broker.qualify, queues):
         if (intercept.get() or _keeps_position(broker))(queue, message):
             continue
-        task = replace(task_of(queue, message, priority), key=keys.get(queue, 0))
+        task = _as_subtask(replace(task_of(queue, message, priority), key=keys.get(queue, 0)))
         try:
             handle = client.submit_call(task)
         except Unavailable as error:
@@ -77,6 +80,16 @@ def publish(broker: Broker, queues: list[str], message: Message, timeout_s: floa
         elif not client.find_alias(task.alias):
             # The duplicate has a Celery ID of its own, for which a caller or a chord may wait.
             client.submit_call(task_of(queue, as_duplicate(message), priority))
+
+
+def _as_subtask(task: NewTask) -> NewTask:
+    """In `celery worker`, give a task its parent and that parent's tags."""
+    running = get_current_worker_task()
+    properties = running is not None and getattr(running.request, "properties", None)
+    if task.parent or not properties or LINEAGE not in properties:
+        return task
+    parent, tags = properties[LINEAGE]
+    return replace(task, parent=parent, tags=inherit(tags, task.tags))
 
 
 def _keeps_position(broker: Broker) -> Callable[[str, Message], bool]:

@@ -25,7 +25,7 @@ _PANELS = {
         "unique",
         "outbox",
     ),
-    ("failures", "Investigate failures"): ("tasks", "explain", "dead", "doubt"),
+    ("failures", "Investigate failures"): ("search", "tasks", "explain", "dead", "doubt"),
     ("monitoring", "Monitor the cluster"): ("top", "queue", "nodes", "workers", "lanes", "labels", "doctor"),
     ("workload", "Control the workload"): ("limit", "pause", "resume", "purge", "handlers"),
     ("deployment", "Deploy and maintain"): ("node", "worker", "member", "topics", "certs", "ledger", "chaos"),

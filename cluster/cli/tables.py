@@ -12,7 +12,7 @@ from rich.text import Text
 
 from quorate.executor.internal_api import printable
 
-WIDTH = 140  # columns, when the output goes to a file or another program
+WIDTH = 180  # columns, when the output goes to a file or another program
 Row = TypeVar("Row")
 Columns = Mapping[str, Callable[[Row], object]]  # by title, the function that returns a row's cell
 
@@ -37,9 +37,12 @@ def new_table(
     return table
 
 
-def table_of(rows: Iterable[Row], columns: Columns[Row], wrapped: str = "", **options: Any) -> Table:
-    """Return a table with a cell per row and column. Only the cells of the `wrapped` column may have several lines."""
-    table = Table(*(Column(title, no_wrap=title != wrapped) for title in columns), **options)
+def table_of(rows: Iterable[Row], columns: Columns[Row], *wrapped: str, **options: Any) -> Table:
+    """Return a table with a cell per row and column. Only the cells of the `wrapped` columns may be wrapped."""
+    table = Table(
+        *(Column(title, overflow="fold") if title in wrapped else Column(title, no_wrap=True) for title in columns),
+        **options,
+    )
     for row in rows:
         table.add_row(*(str(cell(row)) for cell in columns.values()))
     return table

@@ -16,7 +16,7 @@ from quorate.cluster.client.administration.blocking_calls import Page, Value
 from quorate.cluster.client.administration.settling import Settling
 from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, job_filters
-from quorate.cluster.client.caller import caller, utc_offset_s
+from quorate.cluster.client.caller import caller, local_query, utc_offset_s
 from quorate.cluster.client.client import P, R
 from quorate.cluster.client.client_state import ClientState
 from quorate.cluster.client.conversation import Ask, Steps
@@ -83,8 +83,10 @@ from quorate.cluster.values.views import (
     ResolvedView,
     RunNowView,
     RunsView,
+    SearchPage,
     SettledPage,
     TaskFilter,
+    TaskQuery,
     UnfinishedPage,
     WorkerView,
 )
@@ -409,6 +411,10 @@ class AsyncClient(ClientState):
         return self._pages(
             lambda cursor: self._conversation.dead(chosen, cursor, with_arguments, self._timeout_s, newest)
         )
+
+    def search(self, query: str | TaskQuery = "", *, cursor: str = "", limit: int = 100) -> AsyncIterator[SearchPage]:
+        """Find tasks in any state, with `async for`. See `Client.search`."""
+        return self._pages(self._conversation.search(local_query(query), limit, self._timeout_s), cursor)
 
     def history(
         self, chosen: TaskFilter | None = None, *, cursor: str = "", limit: int = 200

@@ -6,6 +6,9 @@ import getpass
 import socket
 from datetime import datetime
 
+from quorate.cluster.values.query_text import parse_query
+from quorate.cluster.values.views import TaskQuery
+
 # Some containers have no passwd entry for the user, and Windows has no `pwd` module.
 NO_USER_ERRORS = (KeyError, OSError, ImportError)
 
@@ -23,3 +26,8 @@ def caller() -> str:
     except NO_USER_ERRORS:
         user = "unknown"
     return f"{user}@{socket.gethostname()}"
+
+
+def local_query(query: str | TaskQuery) -> TaskQuery:
+    """Read a search with this machine's clock and time zone. Raises `Refused`."""
+    return query if isinstance(query, TaskQuery) else parse_query(query, datetime.now())

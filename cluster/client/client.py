@@ -233,6 +233,8 @@ class Client(MemberMethods, ControlMethods, TaskMethods):
           joins the end of it (`"requeue"`).
         - `expires_s`: Do not start the task later than this many seconds after it is submitted or, if delayed, due. The
           default, 0, means no expiry.
+        - `tags`: Up to 16 labels, of at most 100 characters each, by which `search` finds the task. The tasks that its
+          handler submits inherit them.
         - `alias`: Your own ID for the task, of at most 255 characters, by which `find_alias`, the CLI and the web UI
           find it. It does not deduplicate: it names the latest task that has it.
         - `key`: A key from `reserve` or from `Unavailable.key`. Submits with the same key are one task.

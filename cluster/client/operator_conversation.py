@@ -8,7 +8,7 @@ In the parameters, `verb` names the action to take, and `who` is the operator's 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any, TypeVar
@@ -32,8 +32,10 @@ from quorate.cluster.values.views import (
     RunNowView,
     SchedulesPage,
     ScheduleView,
+    SearchPage,
     SettledPage,
     TaskFilter,
+    TaskQuery,
     UnfinishedPage,
 )
 from quorate.executor.internal_api import split_zones
@@ -150,6 +152,20 @@ class OperatorConversation(Conversation):
     def history(self, chosen: TaskFilter, cursor: str, limit: int, timeout_s: float) -> Steps[HistoryPage]:
         """Return one page of recently finished runs."""
         return self.ask("History", timeout_s, filter=chosen, cursor=cursor, limit=limit)
+
+    def search(self, query: TaskQuery, limit: int, timeout_s: float) -> Callable[[str], Steps[SearchPage]]:
+        """Return the function that requests the page at a cursor. It leaves out the tasks that it has returned."""
+        seen = set[int]()
+
+        def page_at(cursor: str) -> Steps[SearchPage]:
+            page: SearchPage = yield from self.ask(
+                "Search", timeout_s, query=query, cursor=cursor, limit=max(1, min(limit, TASKS_MAX))
+            )
+            tasks = tuple(task for task in page.tasks if task.key not in seen)
+            seen.update(task.key for task in tasks)
+            return replace(page, tasks=tasks)
+
+        return page_at
 
     def explain(
         self, key: int, utc_offset_s: int, timeout_s: float, with_dependents: bool = False

@@ -19,7 +19,7 @@ from django.utils.module_loading import autodiscover_modules
 from quorate.cluster.django_tasks import api
 from quorate.cluster.django_tasks.task_run import TaskRun
 from quorate.executor import Context, HandlerError, Retry, TaskDied, handler
-from quorate.executor.internal_api import DEATHS
+from quorate.executor.internal_api import DEATHS, hidden_arguments
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -88,6 +88,7 @@ def declare(task: Any, defaults: Mapping[str, Any]) -> None:
     function.__module__, function.__qualname__ = "quorate.django_tasks", name
     # `@handler_options` overrides the backend's defaults.
     options: dict[str, Any] = {"retry": RETRY, **defaults, **getattr(task.func, _ATTRIBUTE, {})}
+    options["hide_arguments"] = hidden_arguments(name, task.func, options.get("hide_arguments", False))
     handler(name=name, **options)(function)
     declared[name] = task
 

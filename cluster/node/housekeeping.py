@@ -17,6 +17,7 @@ from quorate.cluster.node.parts.api_parts import ApiParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.topics.topic_chores import TopicChores
 from quorate.cluster.node.workers.worker_news import with_workers
+from quorate.cluster.values.argument_text import hidden_by
 from quorate.cluster.values.task import ProgressView
 from quorate.cluster.watched_thread import WatchedThread
 from quorate.executor import ExecutorError, ExecutorStatistics
@@ -93,6 +94,7 @@ class Housekeeping(WatchedThread):
             absent=tuple(self._api.absent.day_by_handler),
             parameters={name: one.parameters for name, one in handlers.items() if one.parameters is not None},
             modules={name: one.module for name, one in handlers.items() if one.module},
+            hidden={name: " ".join(hidden) for name, one in handlers.items() if (hidden := sorted(hidden_by(one)))},
             run_s={name: one.mean_wall_s for name, one in statistics.handlers.items() if one.mean_wall_s},
             runs=_run_totals(statistics),
             running=running,

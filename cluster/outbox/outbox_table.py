@@ -27,10 +27,11 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.values.dependencies import why_not_after
 from quorate.cluster.values.errors import Refused, SettingsError
-from quorate.cluster.values.formats.envelope import valid_trace
+from quorate.cluster.values.formats.envelope import parent_of, valid_trace
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.option_names import SUBMIT_KEYWORDS
 from quorate.cluster.values.refusals import PREDECESSOR_FAILED, why_invalid_cost, why_not_debounced, why_not_ordered
+from quorate.cluster.values.tags import why_invalid_tags
 from quorate.cluster.values.task import SCOPED_VALUE, TASK_OPTIONS, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 
@@ -54,7 +55,7 @@ _TIME_OPTIONS = ("delay_s", "at_ms", "expires_s")
 _OPTION_DEFAULTS = {option.name: option.default for option in TASK_OPTIONS if option.name not in _TIME_OPTIONS}
 # The other names in `options` that are passed on to `NewTask`. `unsure` lists the keyword arguments that look like
 # misspelled task options, so that the node can check them against the handler's parameters.
-_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata", "delay_s", "option_keywords"}
+_OTHER_FIELDS = {"at_ms", "unsure", "trace", "metadata", "delay_s", "option_keywords", "parent"}
 _TABLE_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,62}(\.[A-Za-z_][A-Za-z0-9_]{0,62})?\Z")
 
 
@@ -179,6 +180,8 @@ def row_values(task: NewTask, *, now_ms: float, index: int, random_bits: int, af
         options["unsure"] = task.unsure
     if task.trace:
         options["trace"] = task.trace
+    if task.parent:
+        options["parent"] = task.parent
     if task.metadata:
         options["metadata"] = b64encode(task.metadata).decode()
     if task.after:
@@ -263,7 +266,9 @@ def _parse_options(options: str) -> dict[str, Any] | None:
         parsed = json.loads(options)
         if not isinstance(parsed, dict):
             return None
-        for name in parsed.keys() & {"unsure", "option_keywords"}:
+        if why_invalid_tags(parsed.get("tags", ())) or parent_of(parsed) != parsed.get("parent", 0):
+            return None
+        for name in parsed.keys() & {"unsure", "option_keywords", "tags"}:
             parsed[name] = tuple(parsed[name])
         parsed["trace"] = valid_trace(parsed.get("trace"))
         parsed["metadata"] = b64decode(parsed.get("metadata", ""), validate=True)

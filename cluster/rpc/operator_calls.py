@@ -43,8 +43,10 @@ from quorate.cluster.values.views import (
     RunNowView,
     RunsView,
     SchedulesPage,
+    SearchPage,
     SettledPage,
     TaskFilter,
+    TaskQuery,
     UnfinishedPage,
     WorkerView,
 )
@@ -178,6 +180,7 @@ _TABLE = (
     OperatorCall("ResolveDoubts", "resolve_doubts", ResolvedView, "keys", is_list=True, is_change=True, check=_keys),
     OperatorCall("Overtaken", "overtaken", OvertakenPage, role=Role.READ),
     OperatorCall("History", "history", HistoryPage, attempt_s=SCAN_S, role=Role.READ),
+    OperatorCall("Search", "search", SearchPage, attempt_s=SCAN_S, role=Role.READ),
     OperatorCall("Explain", "explain", ExplainView, attempt_s=SCAN_S, role=Role.READ),
     OperatorCall("AddSchedule", "add_schedule", None, "is_new", is_change=True),
     OperatorCall("ChangeSchedule", "change_schedule", is_change=True),
@@ -195,7 +198,7 @@ _APPLICATION_ROLES = {
     "Work": Role.WORKER,
 }
 # The dataclasses that appear in requests, by the name of their message type.
-VALUES: Mapping[str, Any] = {"DeadFilter": DeadFilter, "Schedule": Schedule, "TaskFilter": TaskFilter}
+VALUES: Mapping[str, Any] = {kind.__name__: kind for kind in (DeadFilter, Schedule, TaskFilter, TaskQuery)}
 ARGUMENTS = {"filter": "chosen"}  # request field -> parameter of the node's method, where the names differ
 
 

@@ -7,7 +7,7 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 DESCRIPTOR: _descriptor.FileDescriptor
 
 class NewTask(_message.Message):
-    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias", "awaits_handler", "is_key_known", "option_keywords", "body_digest")
+    __slots__ = ("key", "handler", "arguments", "priority", "kind", "unique", "unique_for_s", "guarantee", "delay_s", "at_ms", "expires_s", "when_due", "unsure", "tenant", "trace", "zones", "module", "metadata", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias", "awaits_handler", "is_key_known", "option_keywords", "body_digest", "tags", "parent")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -37,6 +37,8 @@ class NewTask(_message.Message):
     IS_KEY_KNOWN_FIELD_NUMBER: _ClassVar[int]
     OPTION_KEYWORDS_FIELD_NUMBER: _ClassVar[int]
     BODY_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     arguments: bytes
@@ -66,7 +68,9 @@ class NewTask(_message.Message):
     is_key_known: bool
     option_keywords: _containers.RepeatedScalarFieldContainer[str]
     body_digest: int
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ..., after: _Optional[bytes] = ..., run_if: _Optional[str] = ..., alias: _Optional[str] = ..., awaits_handler: _Optional[bool] = ..., is_key_known: _Optional[bool] = ..., option_keywords: _Optional[_Iterable[str]] = ..., body_digest: _Optional[int] = ...) -> None: ...
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    parent: int
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., priority: _Optional[str] = ..., kind: _Optional[str] = ..., unique: _Optional[str] = ..., unique_for_s: _Optional[float] = ..., guarantee: _Optional[str] = ..., delay_s: _Optional[float] = ..., at_ms: _Optional[int] = ..., expires_s: _Optional[float] = ..., when_due: _Optional[str] = ..., unsure: _Optional[_Iterable[str]] = ..., tenant: _Optional[str] = ..., trace: _Optional[str] = ..., zones: _Optional[bytes] = ..., module: _Optional[str] = ..., metadata: _Optional[bytes] = ..., order_key: _Optional[str] = ..., cost: _Optional[int] = ..., debounce_key: _Optional[str] = ..., max_delay_s: _Optional[float] = ..., after: _Optional[bytes] = ..., run_if: _Optional[str] = ..., alias: _Optional[str] = ..., awaits_handler: _Optional[bool] = ..., is_key_known: _Optional[bool] = ..., option_keywords: _Optional[_Iterable[str]] = ..., body_digest: _Optional[int] = ..., tags: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("tasks", "are_similar")
@@ -135,7 +139,7 @@ class ReserveResponse(_message.Message):
     def __init__(self, first: _Optional[int] = ..., count: _Optional[int] = ..., runs: _Optional[_Iterable[int]] = ..., addresses_to_skip: _Optional[int] = ...) -> None: ...
 
 class TaskDescription(_message.Message):
-    __slots__ = ("handler", "tenant", "kind", "priority", "guarantee", "cost", "submitted_ms", "expires_ms", "failed_attempts", "error", "alias")
+    __slots__ = ("handler", "tenant", "kind", "priority", "guarantee", "cost", "submitted_ms", "expires_ms", "failed_attempts", "error", "alias", "tags", "parent", "retry_of", "arguments_text")
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     TENANT_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -147,6 +151,10 @@ class TaskDescription(_message.Message):
     FAILED_ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     ALIAS_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OF_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_TEXT_FIELD_NUMBER: _ClassVar[int]
     handler: str
     tenant: str
     kind: str
@@ -158,7 +166,11 @@ class TaskDescription(_message.Message):
     failed_attempts: int
     error: str
     alias: str
-    def __init__(self, handler: _Optional[str] = ..., tenant: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., cost: _Optional[int] = ..., submitted_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ..., alias: _Optional[str] = ...) -> None: ...
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    parent: int
+    retry_of: int
+    arguments_text: str
+    def __init__(self, handler: _Optional[str] = ..., tenant: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., cost: _Optional[int] = ..., submitted_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., failed_attempts: _Optional[int] = ..., error: _Optional[str] = ..., alias: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., retry_of: _Optional[int] = ..., arguments_text: _Optional[str] = ...) -> None: ...
 
 class StatusRequest(_message.Message):
     __slots__ = ("keys", "with_result", "with_description")
@@ -1193,7 +1205,7 @@ class DelayedRequest(_message.Message):
     def __init__(self, handler: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class DelayedView(_message.Message):
-    __slots__ = ("key", "handler", "kind", "submitted_ms", "due_ms", "after", "error", "has_dependencies")
+    __slots__ = ("key", "handler", "kind", "submitted_ms", "due_ms", "after", "error", "has_dependencies", "description")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -1202,6 +1214,7 @@ class DelayedView(_message.Message):
     AFTER_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     HAS_DEPENDENCIES_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     kind: str
@@ -1210,7 +1223,8 @@ class DelayedView(_message.Message):
     after: int
     error: str
     has_dependencies: bool
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., after: _Optional[int] = ..., error: _Optional[str] = ..., has_dependencies: _Optional[bool] = ...) -> None: ...
+    description: TaskDescription
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., due_ms: _Optional[int] = ..., after: _Optional[int] = ..., error: _Optional[str] = ..., has_dependencies: _Optional[bool] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ...) -> None: ...
 
 class DelayedResponse(_message.Message):
     __slots__ = ("tasks", "count", "looked", "total")
@@ -1235,7 +1249,7 @@ class DoubtsRequest(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[int]] = ..., with_tasks: _Optional[bool] = ..., after: _Optional[int] = ...) -> None: ...
 
 class DoubtView(_message.Message):
-    __slots__ = ("key", "why", "attempt", "after", "session", "node", "session_open", "handler", "kind", "arguments", "zones", "submitted_ms", "attempts", "since_ms")
+    __slots__ = ("key", "why", "attempt", "after", "session", "node", "session_open", "handler", "kind", "arguments", "zones", "submitted_ms", "attempts", "since_ms", "description")
     KEY_FIELD_NUMBER: _ClassVar[int]
     WHY_FIELD_NUMBER: _ClassVar[int]
     ATTEMPT_FIELD_NUMBER: _ClassVar[int]
@@ -1250,6 +1264,7 @@ class DoubtView(_message.Message):
     SUBMITTED_MS_FIELD_NUMBER: _ClassVar[int]
     ATTEMPTS_FIELD_NUMBER: _ClassVar[int]
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     key: int
     why: str
     attempt: int
@@ -1264,7 +1279,8 @@ class DoubtView(_message.Message):
     submitted_ms: int
     attempts: _containers.RepeatedCompositeFieldContainer[AttemptView]
     since_ms: int
-    def __init__(self, key: _Optional[int] = ..., why: _Optional[str] = ..., attempt: _Optional[int] = ..., after: _Optional[int] = ..., session: _Optional[int] = ..., node: _Optional[str] = ..., session_open: _Optional[bool] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., submitted_ms: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., since_ms: _Optional[int] = ...) -> None: ...
+    description: TaskDescription
+    def __init__(self, key: _Optional[int] = ..., why: _Optional[str] = ..., attempt: _Optional[int] = ..., after: _Optional[int] = ..., session: _Optional[int] = ..., node: _Optional[str] = ..., session_open: _Optional[bool] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., submitted_ms: _Optional[int] = ..., attempts: _Optional[_Iterable[_Union[AttemptView, _Mapping]]] = ..., since_ms: _Optional[int] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ...) -> None: ...
 
 class DoubtsResponse(_message.Message):
     __slots__ = ("doubts", "total", "next")
@@ -1365,7 +1381,7 @@ class HistoryRequest(_message.Message):
     def __init__(self, filter: _Optional[_Union[TaskFilter, _Mapping]] = ..., cursor: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
 
 class RunView(_message.Message):
-    __slots__ = ("key", "handler", "kind", "state", "attempt", "node", "submitted_ms", "ended_ms", "run_s", "error", "again_ms", "tenant")
+    __slots__ = ("key", "handler", "kind", "state", "attempt", "node", "submitted_ms", "ended_ms", "run_s", "error", "again_ms", "tenant", "arguments_text", "alias", "tags", "parent", "retry_of")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
@@ -1378,6 +1394,11 @@ class RunView(_message.Message):
     ERROR_FIELD_NUMBER: _ClassVar[int]
     AGAIN_MS_FIELD_NUMBER: _ClassVar[int]
     TENANT_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_TEXT_FIELD_NUMBER: _ClassVar[int]
+    ALIAS_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    RETRY_OF_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     kind: str
@@ -1390,7 +1411,12 @@ class RunView(_message.Message):
     error: str
     again_ms: int
     tenant: str
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., state: _Optional[str] = ..., attempt: _Optional[int] = ..., node: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., run_s: _Optional[float] = ..., error: _Optional[str] = ..., again_ms: _Optional[int] = ..., tenant: _Optional[str] = ...) -> None: ...
+    arguments_text: str
+    alias: str
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    parent: int
+    retry_of: int
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., state: _Optional[str] = ..., attempt: _Optional[int] = ..., node: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., run_s: _Optional[float] = ..., error: _Optional[str] = ..., again_ms: _Optional[int] = ..., tenant: _Optional[str] = ..., arguments_text: _Optional[str] = ..., alias: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ..., parent: _Optional[int] = ..., retry_of: _Optional[int] = ...) -> None: ...
 
 class HistoryResponse(_message.Message):
     __slots__ = ("runs", "cursor", "looked", "total", "back_to_ms", "left_out", "is_kept")
@@ -1409,6 +1435,70 @@ class HistoryResponse(_message.Message):
     left_out: int
     is_kept: bool
     def __init__(self, runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., cursor: _Optional[str] = ..., looked: _Optional[int] = ..., total: _Optional[int] = ..., back_to_ms: _Optional[int] = ..., left_out: _Optional[int] = ..., is_kept: _Optional[bool] = ...) -> None: ...
+
+class TaskQuery(_message.Message):
+    __slots__ = ("words", "tags", "alias", "error", "handler", "tenant", "state", "parent", "since_ms", "until_ms")
+    WORDS_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
+    ALIAS_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    SINCE_MS_FIELD_NUMBER: _ClassVar[int]
+    UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    words: _containers.RepeatedScalarFieldContainer[str]
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    alias: str
+    error: str
+    handler: str
+    tenant: str
+    state: str
+    parent: int
+    since_ms: int
+    until_ms: int
+    def __init__(self, words: _Optional[_Iterable[str]] = ..., tags: _Optional[_Iterable[str]] = ..., alias: _Optional[str] = ..., error: _Optional[str] = ..., handler: _Optional[str] = ..., tenant: _Optional[str] = ..., state: _Optional[str] = ..., parent: _Optional[int] = ..., since_ms: _Optional[int] = ..., until_ms: _Optional[int] = ...) -> None: ...
+
+class SearchRequest(_message.Message):
+    __slots__ = ("query", "cursor", "limit")
+    QUERY_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    LIMIT_FIELD_NUMBER: _ClassVar[int]
+    query: TaskQuery
+    cursor: str
+    limit: int
+    def __init__(self, query: _Optional[_Union[TaskQuery, _Mapping]] = ..., cursor: _Optional[str] = ..., limit: _Optional[int] = ...) -> None: ...
+
+class FoundTask(_message.Message):
+    __slots__ = ("key", "state", "description", "due_ms", "ended_ms", "retried_as")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
+    DUE_MS_FIELD_NUMBER: _ClassVar[int]
+    ENDED_MS_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_AS_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    state: str
+    description: TaskDescription
+    due_ms: int
+    ended_ms: int
+    retried_as: int
+    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ..., due_ms: _Optional[int] = ..., ended_ms: _Optional[int] = ..., retried_as: _Optional[int] = ...) -> None: ...
+
+class SearchResponse(_message.Message):
+    __slots__ = ("tasks", "cursor", "back_to_ms", "left_out", "is_kept")
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    BACK_TO_MS_FIELD_NUMBER: _ClassVar[int]
+    LEFT_OUT_FIELD_NUMBER: _ClassVar[int]
+    IS_KEPT_FIELD_NUMBER: _ClassVar[int]
+    tasks: _containers.RepeatedCompositeFieldContainer[FoundTask]
+    cursor: str
+    back_to_ms: int
+    left_out: int
+    is_kept: bool
+    def __init__(self, tasks: _Optional[_Iterable[_Union[FoundTask, _Mapping]]] = ..., cursor: _Optional[str] = ..., back_to_ms: _Optional[int] = ..., left_out: _Optional[int] = ..., is_kept: _Optional[bool] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
     __slots__ = ("key", "utc_offset_s", "with_dependents")
@@ -1447,7 +1537,7 @@ class DependentsView(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[int]] = ..., count: _Optional[int] = ..., is_complete: _Optional[bool] = ...) -> None: ...
 
 class ExplainResponse(_message.Message):
-    __slots__ = ("key", "state", "handler", "submitted_ms", "whys", "runs", "ask", "error", "traceback", "arguments", "zones", "description", "dependencies", "dependents")
+    __slots__ = ("key", "state", "handler", "submitted_ms", "whys", "runs", "ask", "error", "traceback", "arguments", "zones", "description", "dependencies", "dependents", "retried_as")
     KEY_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1462,6 +1552,7 @@ class ExplainResponse(_message.Message):
     DESCRIPTION_FIELD_NUMBER: _ClassVar[int]
     DEPENDENCIES_FIELD_NUMBER: _ClassVar[int]
     DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
+    RETRIED_AS_FIELD_NUMBER: _ClassVar[int]
     key: int
     state: str
     handler: str
@@ -1476,7 +1567,8 @@ class ExplainResponse(_message.Message):
     description: TaskDescription
     dependencies: DependenciesView
     dependents: DependentsView
-    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., whys: _Optional[_Iterable[_Union[WhyView, _Mapping]]] = ..., runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., ask: _Optional[str] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ..., dependencies: _Optional[_Union[DependenciesView, _Mapping]] = ..., dependents: _Optional[_Union[DependentsView, _Mapping]] = ...) -> None: ...
+    retried_as: int
+    def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., whys: _Optional[_Iterable[_Union[WhyView, _Mapping]]] = ..., runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., ask: _Optional[str] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ..., dependencies: _Optional[_Union[DependenciesView, _Mapping]] = ..., dependents: _Optional[_Union[DependentsView, _Mapping]] = ..., retried_as: _Optional[int] = ...) -> None: ...
 
 class Schedule(_message.Message):
     __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "expires_ms")

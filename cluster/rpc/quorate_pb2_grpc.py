@@ -180,6 +180,11 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.HistoryRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.HistoryResponse.FromString,
                 _registered_method=True)
+        self.Search = channel.unary_unary(
+                '/quorate.v1.Quorate/Search',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.SearchRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.SearchResponse.FromString,
+                _registered_method=True)
         self.Explain = channel.unary_unary(
                 '/quorate.v1.Quorate/Explain',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.ExplainRequest.SerializeToString,
@@ -463,6 +468,12 @@ class QuorateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Search(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Explain(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -729,6 +740,11 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.History,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.HistoryRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.HistoryResponse.SerializeToString,
+            ),
+            'Search': grpc.unary_unary_rpc_method_handler(
+                    servicer.Search,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.SearchRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.SearchResponse.SerializeToString,
             ),
             'Explain': grpc.unary_unary_rpc_method_handler(
                     servicer.Explain,
@@ -1702,6 +1718,33 @@ class Quorate:
             '/quorate.v1.Quorate/History',
             cluster_dot_rpc_dot_quorate__pb2.HistoryRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.HistoryResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Search(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/Search',
+            cluster_dot_rpc_dot_quorate__pb2.SearchRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.SearchResponse.FromString,
             options,
             channel_credentials,
             insecure,

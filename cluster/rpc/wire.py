@@ -23,8 +23,9 @@ TASKS_MAX = 1000  # tasks or keys in one call: bounds the time a node's thread i
 
 
 # The names of the task options, their defaults, and the values that protobuf returns for them when they are unset.
-_NAMES = tuple(one.name for one in TASK_OPTIONS)
-_DEFAULTS: tuple[Any, ...] = tuple(one.default for one in TASK_OPTIONS)
+_SCALARS = [one for one in TASK_OPTIONS if one.name != "tags"]
+_NAMES = tuple(one.name for one in _SCALARS)
+_DEFAULTS: tuple[Any, ...] = tuple(one.default for one in _SCALARS)
 _UNSET_VALUES = tuple(getattr(pb.NewTask(), name) for name in _NAMES)
 _options = attrgetter(*_NAMES)
 _DONE = TaskState.DONE.value
@@ -61,6 +62,10 @@ def tasks_to_message(tasks: Iterable[NewTask], keys: Iterable[int]) -> pb.Submit
             one.body_digest = task.body_digest
         if task.trace:
             one.trace = task.trace
+        if task.parent:
+            one.parent = task.parent
+        if task.tags:
+            one.tags.extend(task.tags)
         options = _options(task)
         if options != _DEFAULTS:
             for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True):
@@ -84,7 +89,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
     options, unsure = _options(message), message.unsure
     arguments = join_zones(message.arguments, message.zones)
     if options == _UNSET_VALUES and not (
-        unsure or message.option_keywords or message.metadata or message.awaits_handler
+        unsure or message.option_keywords or message.metadata or message.awaits_handler or message.tags
     ):
         return NewTask(
             handler=message.handler,
@@ -93,6 +98,7 @@ def task_from_message(message: pb.NewTask) -> NewTask:
             trace=message.trace,
             module=message.module,
             is_key_known=message.is_key_known,
+            parent=message.parent,
         )
     values = {name: value or default for name, value, default in zip(_NAMES, options, _DEFAULTS, strict=True)}
     # Clients of 0.7 put these prefixes on the priority. Version 0.9 need not accept them.
@@ -109,6 +115,8 @@ def task_from_message(message: pb.NewTask) -> NewTask:
         awaits_handler=message.awaits_handler,
         is_key_known=message.is_key_known,
         body_digest=message.body_digest,
+        parent=message.parent,
+        tags=tuple(message.tags),
         **values,
     )
 

@@ -8,12 +8,14 @@ The ledger is not replicated. Parameters that only a real node needs, such as `t
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
 from quorate.cluster.kafka.queries.search_cursor import parse_cursor
 from quorate.cluster.node.dependencies import job_graph
+from quorate.cluster.node.dependencies.links import linked_key
 from quorate.cluster.node.dependencies.reports import awaited_by, dependencies_view, dependents_view
 from quorate.cluster.node.descriptions import describe, describe_finished
 from quorate.cluster.node.history.history_search import HistorySearch, validate_filter
@@ -21,6 +23,7 @@ from quorate.cluster.node.limits import limit_pauses
 from quorate.cluster.node.limits.limit_pauses import LimitPauses, is_limit_pause
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
+from quorate.cluster.node.search.matches import PAGE_TASKS_MAX, Matches
 from quorate.cluster.node.submitting.unique_lookup import key_of_unique
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
 from quorate.cluster.testing.memory_aliases import FindingAliasTable, MemoryAliases
@@ -53,8 +56,10 @@ from quorate.cluster.values.views import (
     LimitsView,
     NodeView,
     SchedulesPage,
+    SearchPage,
     SettledPage,
     TaskFilter,
+    TaskQuery,
     WhyView,
 )
 from quorate.consensus import CommandRefused, SingleLedger
@@ -160,7 +165,7 @@ class MemoryCluster(MemoryQueues):
         if status.state is TaskState.DEAD:
             return self._dead.page(DeadFilter(keys=(status.key,)), with_arguments=False).tasks[0].description
         runs = self.history(TaskFilter(keys=(status.key,)), cursor="", limit=1, timeout_s=0).runs
-        return describe_finished(runs[0]) if runs else None
+        return describe_finished(runs)
 
     def find_unique(self, value: str, *, timeout_s: float) -> int:
         return key_of_unique(self._ledger, value, self._now_ms())
@@ -247,6 +252,20 @@ class MemoryCluster(MemoryQueues):
         cursor = search.cursor if has_more else ""
         return HistoryPage(runs=tuple(search.found), cursor=cursor, looked=1, total=1, back_to_ms=search.back_to_ms)
 
+    def search(self, query: TaskQuery, *, cursor: str, limit: int, timeout_s: float) -> SearchPage:
+        """Search all tasks again for each page. A cursor is "0:TASKS_TO_SKIP"."""
+        _, skipped = parse_cursor(cursor) or (0, 0)
+        stop = skipped + max(1, min(limit, PAGE_TASKS_MAX))
+        matches = Matches(query, sys.maxsize, self._ledger, lambda key: self.tasks.status(key).state, self._now_ms())
+        for key, task in self.tasks.unfinished.items():
+            matches.add_unfinished(key, decode_envelope(task.value), task.priority, task.due_ms)
+        for record in self._dead.records:
+            matches.add_dead(record)
+        if self.tasks.ended_runs:
+            matches.add_block(StoredRecord(0, 0, self._now_ms(), b"", encode_block(NODE, self.tasks.ended_runs)), None)
+        page = matches.page(f"0:{stop}" if stop < len(matches) else "", is_kept=True)
+        return replace(page, tasks=page.tasks[skipped:stop])
+
     def explain(self, key: int, *, utc_offset_s: int, with_dependents: bool, timeout_s: float) -> ExplainView:
         """Return a task's state, the reasons for it, and its past runs."""
         status = self.tasks.status(key)
@@ -262,6 +281,7 @@ class MemoryCluster(MemoryQueues):
         facts = TaskFacts(status=status, now_ms=self._now_ms(), runs=runs, awaited=awaited, envelope=envelope)
         if status.state is TaskState.DEAD:
             envelope = self._dead.envelopes([key], even_if_settled=[key]).get(key)
+            facts = replace(facts, retried_as=linked_key(key, self._ledger))
         if envelope is not None:
             facts = replace(
                 facts, dependencies=dependencies_view(envelope, self._ledger, lambda keys: self.count(keys)[0])

@@ -38,18 +38,18 @@ class MemoryDead:
         self._ledger = ledger
         self._aliases = aliases
         self._now_ms = now_ms
-        self._records: list[StoredRecord] = []
+        self.records: list[StoredRecord] = []
         self._settled: set[int] = set()
         self._unsettled: set[int] = set()
 
     def page(self, chosen: DeadFilter, *, with_arguments: bool) -> DeadPage:
         views = [found.view if with_arguments else replace(found.view, arguments=None) for found in self._find(chosen)]
-        return DeadPage(tasks=tuple(views), cursor="", looked=len(self._records), total=len(self._records))
+        return DeadPage(tasks=tuple(views), cursor="", looked=len(self.records), total=len(self.records))
 
     def settle(self, verb: str, chosen: DeadFilter, *, who: str, tasks: MemoryTasks) -> SettledPage:
         """Retry or discard the chosen dead tasks. Each retry is stored in `tasks` under a new key."""
         validate_request(chosen, verb)
-        looked = len(self._records)
+        looked = len(self.records)
         page = {found.view.key: found for found in self._find(chosen)}
         views = [self._settle(Verb(verb), found, who, tasks, page) for found in page.values()]
         return SettledPage(tasks=tuple(views), cursor="", looked=looked, total=looked)
@@ -99,16 +99,16 @@ class MemoryDead:
         validate_request(chosen)
         search = DeadSearch(
             query=chosen,
-            limit=len(self._records),
+            limit=len(self.records),
             outcome_of=lambda key: self._ledger.outcome(key) or "",
             is_settled=lambda key, _: key in self._settled,
         )
-        for record in self._records:
+        for record in self.records:
             search.scan(record)
         return list(search.found.values())
 
     def append(self, key: int, value: bytes) -> None:
         """Append an encoded record: a dead task, or the settlement of one."""
         self._unsettled.add(key)
-        partition, offset = 0, len(self._records)
-        self._records.append(StoredRecord(partition, offset, self._now_ms(), encode_key(key), value))
+        partition, offset = 0, len(self.records)
+        self.records.append(StoredRecord(partition, offset, self._now_ms(), encode_key(key), value))

@@ -29,6 +29,7 @@ from quorate.cluster.node.cancels.cancel_answer import (
 from quorate.cluster.node.dependencies.dead_hooks import hook_envelope
 from quorate.cluster.node.dependencies.links import Link, answer_for_used_up_key, duplicate_link
 from quorate.cluster.node.dependencies.verdict import Cancel, Fail, Replace, Start, Wait, WaitForRetry, judge, rewritten
+from quorate.cluster.node.descriptions import ended_run
 from quorate.cluster.node.lifecycle.events import (
     CancelsChanged,
     CheckAnswered,
@@ -54,7 +55,7 @@ from quorate.cluster.testing.memory_bursts import MemoryBursts
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.delayed_record import Delayed, decode_delayed
-from quorate.cluster.values.formats.envelope import DOOMED, decode_envelope, encode_key, tenant_id_of, tenant_of
+from quorate.cluster.values.formats.envelope import DOOMED, decode_envelope, encode_key, tenant_of
 from quorate.cluster.values.formats.history_block import EndedRun, RunState
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin
@@ -142,7 +143,7 @@ class MemoryTasks:
         self._dead_letters: dict[int, StoreDead] = {}
         self.ended_runs: list[EndedRun] = []  # in the order in which they ended
 
-    def refusal_or_options(self, task: NewTask) -> Submitted | Mapping[str, str]:
+    def refusal_or_options(self, task: NewTask) -> Submitted | Mapping[str, object]:
         """Validate a task as a node does. Return the refusal, or the envelope options for its guarantee."""
         call = call_shape(task.arguments)
         options = self.known.options_or_refusal(
@@ -445,22 +446,10 @@ class MemoryTasks:
     def _record_run(self, task: StoredTask, state: RunState, error: str, *, again_ms: int = 0) -> None:
         """Add a run to the history. `again_ms` is when its retry is due."""
         envelope, now_ms = decode_envelope(task.value), self._now_ms()
-        self.ended_runs.append(
-            EndedRun(
-                key=task.key,
-                handler=envelope.handler,
-                kind=envelope.kind,
-                state=state,
-                attempt=envelope.after + 1,
-                submitted_ms=envelope.submitted_ms,
-                # A retry without a delay may be due before `now_ms`, and the run must not appear to end after that.
-                ended_ms=min(now_ms, again_ms or now_ms),
-                run_ms=round(1000 * task.run_s),
-                error=error.partition("\n")[0],
-                again_ms=again_ms,
-                tenant=tenant_id_of(envelope.options),
-            )
-        )
+        # A retry without a delay may be due before `now_ms`, and the run must not appear to end after that.
+        ended_ms, hidden = min(now_ms, again_ms or now_ms), self.known.hidden(envelope.handler)
+        run = ended_run(task.key, envelope, hidden, state, envelope.after + 1, ended_ms, task.run_s, error, again_ms)
+        self.ended_runs.append(run)
 
     def status(self, key: int, *, with_result: bool = False) -> TaskStatus:
         outcome = self._ledger.outcome(key)

@@ -29,6 +29,7 @@ NOT_SUBMIT_KEYWORDS = {
     "after",
     "run_if",
     "alias",
+    "tags",
 }
 _HANDLER_OPTION_HINT = "it is an option of the handler: use @handler({}=...)"
 HINTS = {

@@ -23,6 +23,8 @@ from quorate.cluster.values.formats.envelope import (
     METADATA,
     METADATA_BYTES_MAX,
     ORDER,
+    PARENT,
+    TAGS,
     TENANT,
     TENANT_ID,
     TRACE,
@@ -33,6 +35,7 @@ from quorate.cluster.values.formats.envelope import (
 )
 from quorate.cluster.values.log.delay_tiers import DUE_MAX_S
 from quorate.cluster.values.log.topics import PRIORITIES
+from quorate.cluster.values.tags import why_invalid_tags
 from quorate.cluster.values.task import COST_MAX, UNIQUE_FOR_MIN_S, NewTask, Submitted
 from quorate.cluster.values.timing import times_of
 from quorate.executor import PAYLOAD_BYTES_MAX
@@ -67,7 +70,7 @@ def refuse_names(handler: str, priority: str, known: Collection[str]) -> Submitt
 
 
 def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
-    """Return a refusal if the task's unique value, alias, order key, debounce key, cost or times are invalid."""
+    """Return a refusal if the task's unique value, alias, tags, order key, debounce key, cost or times are invalid."""
     if task.unique and len(task.unique) > UNIQUE_CHARACTERS_MAX:
         error = f"the unique value has {len(task.unique)} characters: shorten it to at most {UNIQUE_CHARACTERS_MAX}"
         return Submitted(key=task.key, error=error, code="invalid")
@@ -76,6 +79,8 @@ def refuse_options(task: NewTask, now_ms: float) -> Submitted | None:
         return Submitted(key=task.key, error=error, code="invalid")
     if len(task.alias) > ALIAS_CHARACTERS_MAX:
         error = f"the alias has {len(task.alias)} characters: shorten it to at most {ALIAS_CHARACTERS_MAX}"
+        return Submitted(key=task.key, error=error, code="invalid")
+    if task.tags and (error := why_invalid_tags(task.tags)):
         return Submitted(key=task.key, error=error, code="invalid")
     if reason := why_not_ordered(task) or why_not_debounced(task) or (task.cost != 1 and why_invalid_cost(task.cost)):
         return Submitted(key=task.key, error=reason, code="invalid")
@@ -217,6 +222,10 @@ def encode_new_task(
         options = {**options, DEPENDENCIES: Dependencies(task.after, str(task.run_if))}
     if task.alias:
         options = {**options, ALIAS: task.alias}
+    if task.tags:
+        options = {**options, TAGS: task.tags}
+    if task.parent:
+        options = {**options, PARENT: task.parent}
     if task.cost != 1:
         options = {**options, COST: task.cost}
     if expires_ms:

@@ -12,7 +12,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field, fields
 from hashlib import blake2b
-from typing import Literal
+from typing import Any, Literal
 
 from quorate.cluster.values.definition import option
 
@@ -90,6 +90,7 @@ class NewTask:
         is_key_known: Other tasks may have `key` in their `after`, so it must lead to the original if this task is a
             duplicate. The option `key` and the outbox set this.
         body_digest: A 32-bit digest of the HTTP request's body, or 0. A duplicate with another digest is refused.
+        parent: The key of the task whose handler has built this one, or 0.
     """
 
     handler: str
@@ -103,6 +104,7 @@ class NewTask:
     awaits_handler: bool = False
     is_key_known: bool = field(default=False, compare=False)
     body_digest: int = field(default=0, compare=False)
+    parent: int = field(default=0, compare=False)
     priority: str = option("normal", "Priority within the lane: high, normal or low.")
     kind: str = option("", "Category of the handler's work whose cost is measured separately.")
     unique: str = option("", "Idempotency key: submits with the same value are one task; another handler is refused.")
@@ -132,6 +134,7 @@ class NewTask:
         "succeeded", "With after: run if all of those tasks have succeeded, or finished, or if any has failed."
     )
     alias: str = option("", "Your own ID for the task, which commands and the web UI accept in place of its key.")
+    tags: tuple[str, ...] = option((), "Labels by which a search finds the task. Its subtasks inherit them.")
 
 
 TASK_OPTIONS = tuple(one for one in fields(NewTask) if one.metadata)
@@ -184,7 +187,8 @@ class ProgressView:
 class TaskDescription:
     """What a task is, whatever its state. Statuses, explanations and lists of tasks all contain it.
 
-    A task that succeeded, expired or was cancelled is described from the history, so its optional fields are `None`.
+    A task that succeeded, expired or was cancelled is described from the history, so its optional fields except
+    `alias` are `None`.
 
     Attributes:
         handler: Its handler.
@@ -198,6 +202,10 @@ class TaskDescription:
         failed_attempts: The number of its last failed attempt, or 0.
         error: The first line of its last error, or empty.
         alias: Its `alias` option.
+        tags: Its tags, including those that it has inherited.
+        parent: The key of the task whose handler submitted it, or 0.
+        retry_of: The key of the dead task that it retries, or 0.
+        arguments_text: A short description of its arguments, in which secrets are masked.
     """
 
     handler: str
@@ -211,9 +219,13 @@ class TaskDescription:
     failed_attempts: int | None = None
     error: str | None = None
     alias: str | None = None
+    tags: tuple[str, ...] = ()
+    parent: int = 0
+    retry_of: int = 0
+    arguments_text: str = ""
 
     @property
-    def options(self) -> dict[str, str | int]:
+    def options(self) -> dict[str, Any]:
         """The task options that are known and differ from their defaults, by field name."""
         defaults = {one.name: one.default for one in TASK_OPTIONS} | {"expires_ms": 0}
         values = {name: getattr(self, name, None) for name in defaults}

@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from numbers import Integral
+from typing import Literal
 
 from quorate.executor.values.traces import traceparent_here
 
@@ -37,6 +38,7 @@ class Context:
         priority: The priority with which the task was queued.
         is_last_attempt: Whether the retry policy allows no further attempt.
         after: The keys in the `after` option of the submit.
+        tags: The task's tags.
 
     Attributes:
         key: The task's unique ID.
@@ -51,6 +53,7 @@ class Context:
             in the retry policy. It is always true in an at-most-once task.
         after: The keys of the tasks that this one has waited for, in the order of the submit's `after` option. A task
             that an operator has retried appears with the key of its retry.
+        tags: The `tags` option of the submit, after the tags that the task has inherited from its parent.
     """
 
     __slots__ = (
@@ -69,6 +72,7 @@ class Context:
         "lost_attempts",
         "metadata",
         "priority",
+        "tags",
         "tenant",
     )
 
@@ -87,11 +91,13 @@ class Context:
         is_cancelled: Callable[[], bool] = lambda: False,
         is_stopping: Callable[[], bool] = lambda: False,
         tenant: str = "",
-        priority: str = "normal",
+        priority: Literal["high", "normal", "low"] = "normal",
         is_last_attempt: bool = False,
         after: Sequence[int] = (),
+        tags: Sequence[str] = (),
     ) -> None:
         self.after = tuple(after)
+        self.tags = tuple(tags)
         self.key = key
         self.attempt = attempt
         self.handler = handler

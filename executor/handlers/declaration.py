@@ -18,7 +18,7 @@ from quorate.executor.handlers.guarantee import (
 from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.source import PLAIN, Source
 from quorate.executor.retries import Retry
-from quorate.executor.values.encoding.fields import LOCAL, from_fields, to_fields
+from quorate.executor.values.encoding.fields import LOCAL, TRAILING, from_fields, to_fields
 from quorate.executor.values.task import Lane, Resource
 
 NAME_CHARS_MAX = 200
@@ -53,6 +53,7 @@ class Handler:
         limits: The named limits that its tasks use.
         on_dead: The name of the handler that is submitted when a task has failed permanently, or empty.
         returns_none: Whether the function never returns a value, so that a crash cannot lose its result.
+        hidden: The names and positions of the arguments that are masked in descriptions of its tasks; `"*"` for all.
         source: Where the handler's code was loaded from, such as a plugin. The node sets this field.
 
     Raises:
@@ -80,6 +81,7 @@ class Handler:
     limits: tuple[Limit, ...] = ()
     on_dead: str = ""
     returns_none: bool = False
+    hidden: tuple[str, ...] = field(default=(), metadata=TRAILING)
     source: Source = field(default=PLAIN, metadata=LOCAL)  # `LOCAL` fields are left out of `to_fields`
 
     def __post_init__(self) -> None:

@@ -68,6 +68,13 @@ def takes_by_name(parameters: str | None, name: str, *, if_unknown: bool = True)
     )
 
 
+def positional_names(parameters: str | None) -> list[str]:
+    """Return the names of the parameters that take one positional argument each."""
+    signature = None if parameters is None else _parse(parameters)
+    declared = () if signature is None else signature.parameters.values()
+    return [each.name for each in declared if each.kind < inspect.Parameter.VAR_POSITIONAL]
+
+
 def _format(parameters: Iterable[inspect.Parameter]) -> str:
     """Write parameters as text, with the `/` and `*` separators of Python's syntax and `=` for a default."""
     tokens: list[str] = []

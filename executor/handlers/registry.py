@@ -19,6 +19,7 @@ from quorate.executor.handlers.declaration import Handler, parse_lane
 from quorate.executor.handlers.declared_functions import declared_function, note_handler
 from quorate.executor.handlers.foreign import ForeignCalls
 from quorate.executor.handlers.guarantee import CHECK_OF, CHECK_TIMEOUT_S, Guarantee, parse_guarantee
+from quorate.executor.handlers.hidden_arguments import hidden_arguments
 from quorate.executor.handlers.limit import Limit, check_limits
 from quorate.executor.handlers.parameters import describe_parameters, misfit
 from quorate.executor.handlers.return_values import returns_none
@@ -101,6 +102,7 @@ def handler(
     setup: Callable[[], object] | None = None,
     limits: Sequence[Limit] = (),
     on_dead: str | Callable[..., Any] | None = None,
+    hide_arguments: bool | Sequence[str] = False,
 ) -> Callable[[F], F]: ...
 def handler(
     function: F | None = None,
@@ -128,6 +130,7 @@ def handler(
     setup: Callable[[], object] | None = None,
     limits: Sequence[Limit] = (),
     on_dead: str | Callable[..., Any] | None = None,
+    hide_arguments: bool | Sequence[str] = False,
 ) -> F | Callable[[F], F]:
     """Declare a function or coroutine function as a task handler.
 
@@ -184,6 +187,8 @@ def handler(
             share. A task starts only when it fits into all of them.
         on_dead: Another handler, or its name. When a task has failed permanently, one task of that handler is submitted
             with the arguments `(key, args, kwargs, error)` of the dead task.
+        hide_arguments: The names of parameters and fields to mask in the history and in lists of tasks, or `True` for
+            all. Pydantic's secret types and names such as `password` or `token` are always masked.
 
     Returns:
         The function, unchanged, or a decorator if `function` is omitted.
@@ -236,6 +241,7 @@ def handler(
             on_dead=_dead_hook_name(handler_name, on_dead),
             returns_none=returns_none(target, signature),
             module=getattr(target, "__module__", None) or "",
+            hidden=hidden_arguments(handler_name, target, hide_arguments),
         )
         existing = _registered.get(handler_name)
         if existing is not None and qualified_name(existing.function) != qualified_name(target):

@@ -154,6 +154,7 @@ class Task(NamedTuple):
         failures: Number of earlier attempts that count against the retry policy's own `max_attempts`. Defaults to
             `answered`. An at-most-once task has 1,000,000, which leaves no further attempt under any policy.
         after: The encoded keys that the handler sees as `context.after`, as in `NewTask.after`.
+        tags: The task's tags, which the handler sees as `context.tags` and its subtasks inherit.
     """
 
     seq: int
@@ -173,6 +174,7 @@ class Task(NamedTuple):
     tenant: str = ""
     failures: int | None = None
     after: bytes = b""
+    tags: Sequence[str] = ()
 
 
 class Sample(NamedTuple):

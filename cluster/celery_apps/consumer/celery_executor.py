@@ -233,7 +233,7 @@ class CeleryExecutor:
                 if (delivery := self._held.add(task, now)) is None:
                     refused.append(Outcome(task.seq, task.key, Status.RETURNED))
                 else:
-                    call = task.handler, task.arguments, task.attempt, task.metadata == REVOKED
+                    call = task.handler, task.arguments, task.attempt, task.metadata == REVOKED, tuple(task.tags)
                     self._send(links.Deliver(delivery.tag, task.key, task.lease, now, *call))
             self._hear(now)
         if refused:

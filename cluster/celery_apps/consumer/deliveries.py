@@ -25,7 +25,16 @@ from quorate.cluster.celery_apps.consumer.requests import FollowedRequest, Outle
 from quorate.cluster.celery_apps.consumer.silence import HEARTBEAT_S
 from quorate.cluster.celery_apps.consumer.start_gate import StartGate, pool_size
 from quorate.cluster.celery_apps.endings import report_ending
-from quorate.cluster.celery_apps.messages import IS_DUPLICATE, QUEUE, REVOCATION, Message, eta_of, split_handler, unpack
+from quorate.cluster.celery_apps.messages import (
+    IS_DUPLICATE,
+    LINEAGE,
+    QUEUE,
+    REVOCATION,
+    Message,
+    eta_of,
+    split_handler,
+    unpack,
+)
 from quorate.cluster.celery_apps.task_runs import QueuedTask
 from quorate.cluster.values.celery_endings import ENDED, RECORDED
 from quorate.cluster.values.task import CELERY_MESSAGE
@@ -264,7 +273,7 @@ class Deliveries:
             return None  # the original had the same ID, and keeps its result
         if (eta := eta_of(message)) and eta > datetime.now(UTC) + CLOCK_ERROR:
             headers["eta"] = None
-        properties |= {"delivery_tag": run.tag, QUEUE: queue}
+        properties |= {"delivery_tag": run.tag, QUEUE: queue, LINEAGE: [run.key, run.tags]}
         properties["delivery_info"]["redelivered"] = run.attempt > 1
         return message
 

@@ -150,6 +150,7 @@ class Deliver(_Message, frozen=True):
     arguments: bytes
     attempt: int
     is_revoked: bool
+    tags: tuple[str, ...] = ()
 
 
 class Stop(_Message, frozen=True):

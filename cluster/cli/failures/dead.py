@@ -25,6 +25,7 @@ from quorate.cluster.cli.derived_options import expanding
 from quorate.cluster.cli.failures.past_times import past_ms, past_option
 from quorate.cluster.cli.failures.task_text import (
     TenantOption,
+    arguments_cell,
     as_json,
     decoded_arguments,
     label,
@@ -126,13 +127,14 @@ def list_dead(
     columns: Columns[DeadView] = {
         "key": _name,
         "handler": lambda task: label(task.handler, task.kind, task.description) or "(invalid record)",
+        "arguments": lambda task: arguments_cell(task.description),
         "outcome": lambda task: task.outcome,
         "failed at": lambda task: local_time(task.died_ms),
         "attempts": lambda task: len(task.attempts) or "",
         "error": lambda task: _first_line(task.error) + (f" ({task.settled})" if task.settled else ""),
     }
     title = f"{len(shown)} of {count} dead tasks" if count else "no dead tasks"
-    print_table(table_of(shown, columns, "error", title=title))
+    print_table(table_of(shown, columns, "arguments", "error", title=title))
 
 
 @dead.command("show")

@@ -15,7 +15,7 @@ import typer
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.dead import print_attempts
-from quorate.cluster.cli.failures.task_text import as_json, decoded_arguments
+from quorate.cluster.cli.failures.task_text import arguments_cell, as_json, decoded_arguments, label
 from quorate.cluster.cli.outcome import (
     EXIT_FAILED,
     JsonOption,
@@ -51,7 +51,7 @@ def list_doubts(
     """
     shown: list[DoubtView] = []
     count = 0
-    for page in client.doubts():
+    for page in client.doubts(with_tasks=not json_output):
         count = page.total
         shown += page.doubts[: limit - len(shown)]
         if len(shown) >= limit:
@@ -61,6 +61,8 @@ def list_doubts(
         return
     columns: Columns[DoubtView] = {
         "key": lambda task: task.key,
+        "handler": lambda task: label(task.handler, task.kind, task.description),
+        "arguments": lambda task: arguments_cell(task.description),
         "since": lambda task: local_time(task.since_ms) if task.since_ms else "",
         "attempt": lambda task: task.attempt,
         "node": lambda task: task.node,
@@ -68,7 +70,7 @@ def list_doubts(
         "reason": lambda task: task.why,
     }
     title = f"{len(shown)} of {count} tasks in doubt" if count else "no tasks in doubt"
-    print_table(table_of(shown, columns, "reason", title=title))
+    print_table(table_of(shown, columns, "arguments", "reason", title=title))
 
 
 @doubt.command("show")

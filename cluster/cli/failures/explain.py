@@ -31,6 +31,8 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
         echo(line)
     if view.arguments is not None:
         echo(f"arguments {decoded_arguments(view.arguments)}")
+    elif view.description is not None and view.description.arguments_text:
+        echo(f"arguments {view.description.arguments_text}")
     if events := list(_events(view)):
         echo("history")
         for at_ms, line in events:
@@ -42,6 +44,10 @@ def explain(client: Client, key: KeyArgument, json_output: JsonOption = False) -
 
 
 def _job_lines(view: ExplainView) -> Iterator[str]:
+    if view.description is not None and view.description.parent:
+        yield f"submitted by task {view.description.parent}"
+    if view.description is not None and view.description.retry_of:
+        yield f"retry of the dead task {view.description.retry_of}"
     if (dependencies := view.dependencies) is not None:
         counts = asdict(dependencies.counts).items()
         yield "dependencies " + ", ".join(f"{count:,} {state.replace('_', ' ')}" for state, count in counts if count)

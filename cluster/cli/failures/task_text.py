@@ -24,16 +24,24 @@ TenantOption = Annotated[str, typer.Option("--tenant", metavar="ID", help="Only 
 def options_text(description: TaskDescription | None) -> str:
     """Return the options that differ from their defaults, such as "priority=high tenant=acme"."""
     options = {} if description is None else description.options
+    options |= {"tags": ",".join(options["tags"])} if "tags" in options else {}
     return " ".join(
-        f"{name.removesuffix('_ms')}={local_time(int(value)) if name.endswith('_ms') else value}"
+        f"{name.removesuffix('_ms')}={local_time(value) if name.endswith('_ms') else value}"
         for name, value in options.items()
     )
 
 
 def label(handler: str, kind: str, description: TaskDescription | RunView | None) -> str:
     """Return the handler's column of a table, such as "report large (acme)". An alias follows on a second line."""
-    tenant, alias = description.tenant if description else "", getattr(description, "alias", "")
+    tenant, alias = (description.tenant, description.alias) if description else ("", "")
     return " ".join(filter(None, (handler, kind, tenant and f"({tenant})"))) + (f"\n{alias}" if alias else "")
+
+
+def arguments_cell(description: TaskDescription | RunView | None) -> str:
+    """Return the description of a task's arguments, and its tags on a second line."""
+    if description is None:
+        return ""
+    return "\n".join(filter(None, (description.arguments_text, " ".join(f"tag:{tag}" for tag in description.tags))))
 
 
 @contextmanager

@@ -1,7 +1,6 @@
 """`quorate tasks`: lists recently finished runs, newest first.
 
-The runs come from the cluster's history. Under high load, some successful runs are counted but not recorded; a page of
-the history reports their number as `left_out`.
+The runs come from the cluster's history.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
 from quorate.cluster.cli.failures.past_times import past_ms, past_option
-from quorate.cluster.cli.failures.task_text import TenantOption, label, search_progress
+from quorate.cluster.cli.failures.task_text import TenantOption, arguments_cell, label, search_progress
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import JsonOption, key_argument, local_time, seconds
 from quorate.cluster.cli.tables import Columns, print_table, table_of
@@ -57,7 +56,7 @@ def tasks(
 ) -> None:
     """List recently finished runs, newest first.
 
-    For queued and running tasks, use `quorate queue list`.
+    To find a task in any state by its arguments or tags, use `quorate search`.
 
     In Python, use `Client.history`.
     """
@@ -90,6 +89,7 @@ def runs_table(runs: list[RunView]) -> Table:
     columns: Columns[RunView] = {
         "key": lambda run: run.key,
         "handler": lambda run: label(run.handler, run.kind, run),
+        "arguments": arguments_cell,
         "state": lambda run: run.state,
         "ended": lambda run: local_time(run.ended_ms),
         "duration": lambda run: seconds(run.run_s) if run.run_s else "",
@@ -97,7 +97,7 @@ def runs_table(runs: list[RunView]) -> Table:
         "node": lambda run: run.node,
         "error": lambda run: run.error + (f" (retry at {local_time(run.again_ms)})" if run.again_ms else ""),
     }
-    return table_of(runs, columns, "error")
+    return table_of(runs, columns, "arguments", "error")
 
 
 def _newest(client: Client, task_filter: TaskFilter, after: str, limit: int) -> tuple[list[RunView], HistoryPage]:
@@ -119,9 +119,7 @@ def _footer(count: int, last_page: HistoryPage) -> str:
     searched = f", searched back to {local_time(last_page.back_to_ms)}"
     lines = [counted(count, "run") + (searched if last_page.back_to_ms else ": no task has finished yet")]
     if last_page.left_out:
-        lines.append(
-            f"{last_page.left_out} more succeeded in this period, but were not recorded individually because of high volume"
-        )
+        lines.append(f"{last_page.left_out} more ended in this period, but were not recorded because of high volume")
     if last_page.cursor:
         lines.append(f"for older runs, repeat the command with --after {last_page.cursor}")
     return "\n".join(lines)

@@ -13,17 +13,14 @@ import typer
 from rich.table import Table
 
 from quorate.cluster.cli.cluster_command import with_client
-from quorate.cluster.cli.failures.task_text import TenantOption, as_json, label
+from quorate.cluster.cli.failures.task_text import TenantOption, arguments_cell, as_json, label
 from quorate.cluster.cli.known_handlers import HandlerOption, warn_if_unknown
 from quorate.cluster.cli.outcome import EXIT_FAILED, JsonOption, KeysArgument, WhoOption, local_time, seconds
 from quorate.cluster.cli.tables import print_table
 from quorate.cluster.cli.terminal import counted, echo, print_json
 from quorate.cluster.client.client import Client
-from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.node.queues.unfinished_pages import RUNNING, STATES, WAITING
 from quorate.cluster.values.views import UnfinishedPage, UnfinishedView
-
-ARGUMENTS_CHARACTERS_MAX = 200  # in the table
 
 queue = typer.Typer(no_args_is_help=True, help="Count and list waiting, running, delayed and retrying tasks.")
 
@@ -77,7 +74,9 @@ def list_tasks(
     while True:
         remaining = limit - len(found)
         page = next(
-            client.unfinished(state, handler=handler, tenant=tenant, with_arguments=True, cursor=after, limit=remaining)
+            client.unfinished(
+                state, handler=handler, tenant=tenant, with_arguments=json_output, cursor=after, limit=remaining
+            )
         )
         found += page.tasks
         after, is_complete = page.cursor, is_complete and page.is_complete
@@ -120,7 +119,7 @@ def _print_page(page: UnfinishedPage, state: str) -> None:
         for task in page.tasks:
             error = f"attempt {task.failed_attempts}: {task.error}" if task.failed_attempts else ""
             handler = label(task.handler, task.kind, task.description)
-            table.add_row(str(task.key), handler, _when(task), _format_arguments(task), error)
+            table.add_row(str(task.key), handler, _when(task), arguments_cell(task.description), error)
         print_table(table)
     echo(counted(len(page.tasks), f"{state} task"))
     if page.cursor:
@@ -136,9 +135,3 @@ def _when(task: UnfinishedView) -> str:
 
 def _age(since_ms: int) -> str:
     return seconds(time.time() - since_ms / 1000) if since_ms else ""
-
-
-def _format_arguments(task: UnfinishedView) -> str:
-    """Format the arguments as in a call, such as `1, to="a"`."""
-    text = "(too large to list)" if task.arguments is None else call_text(task.arguments)
-    return text if len(text) <= ARGUMENTS_CHARACTERS_MAX else f"{text[:ARGUMENTS_CHARACTERS_MAX]}..."

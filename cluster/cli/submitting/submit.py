@@ -50,15 +50,16 @@ FLAG_TYPES: Mapping[str, tuple[Any, Any]] = {
     "when_due": (WhenDue, WhenDue.RUN),
     "at": (str, ""),
     "after": (list[str] | None, None),
+    "tags": (list[str] | None, None),
     "run_if": (RunIf, RunIf.SUCCEEDED),
 }
-METAVARS = {"at": "TIME", "tenant": "NAME", "after": "KEY,..."} | dict.fromkeys(
+METAVARS = {"at": "TIME", "tenant": "NAME", "after": "KEY,...", "tags": "TAG"} | dict.fromkeys(
     ("unique", "unique_scope", "order_key", "debounce_key", "alias"), "VALUE"
 )
 
 
 def _flag(name: str) -> str:
-    return "--" + name.removesuffix("_s").replace("_", "-")
+    return "--tag" if name == "tags" else "--" + name.removesuffix("_s").replace("_", "-")
 
 
 def _parameter(name: str, default: object, help: str) -> Parameter:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 
 from quorate.cluster.client.administration.blocking_calls import BlockingCalls
 from quorate.cluster.client.call_parts import job_filters
-from quorate.cluster.client.caller import caller, utc_offset_s
+from quorate.cluster.client.caller import caller, local_query, utc_offset_s
 from quorate.cluster.client.submitting.new_tasks import Arguments
 from quorate.cluster.values.task import OutputView
 from quorate.cluster.values.views import (
@@ -23,8 +23,10 @@ from quorate.cluster.values.views import (
     QueuesView,
     ResolvedView,
     RunNowView,
+    SearchPage,
     SettledPage,
     TaskFilter,
+    TaskQuery,
     UnfinishedPage,
 )
 
@@ -146,6 +148,29 @@ class TaskMethods(BlockingCalls):
             An `OutputView`, or `None` if no responding node has the output.
         """
         return self._run(self._conversation.output(key))
+
+    def search(self, query: str | TaskQuery = "", *, cursor: str = "", limit: int = 100) -> Iterator[SearchPage]:
+        """Find tasks in any state: the unfinished ones, then the dead ones, then the others from the newest.
+
+        ```python
+        tasks = [task for page in client.search("4711 handler:confirm since:2d") for task in page.tasks]
+        ```
+
+        On the command line, use `quorate search`.
+
+        Args:
+            query: Words to look for, and the terms `tag:`, `alias:`, `error:`, `handler:`, `tenant:`, `state:`,
+                `parent:`, `since:` and `until:`. Pass a `TaskQuery` instead if the values come from your users.
+            cursor: The `cursor` of an earlier page, to continue after it.
+            limit: The maximum number of tasks per page, up to 500.
+
+        Yields:
+            One `SearchPage` per request. A page can be empty without being the last.
+
+        Raises:
+            Refused: The query or cursor is invalid.
+        """
+        return self._pages(self._conversation.search(local_query(query), limit, self._timeout_s), cursor)
 
     def history(self, chosen: TaskFilter | None = None, *, cursor: str = "", limit: int = 200) -> Iterator[HistoryPage]:
         """List recently finished runs from all nodes, newest first.

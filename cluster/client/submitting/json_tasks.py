@@ -24,7 +24,7 @@ from quorate.executor.internal_api import DEPTH_MAX
 # The names of the options that take text, and of those that take a duration
 TEXTS = (*(one.name for one in TASK_OPTIONS if isinstance(one.default, str)), "unique_scope")
 SECONDS = tuple(one.name for one in TASK_OPTIONS if isinstance(one.default, float))
-FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost", "after")
+FIELDS = ("handler", "args", *TEXTS, *SECONDS, "at", "cost", "after", "tags")
 TOO_DEEP = f"nested deeper than {DEPTH_MAX} levels; flatten it"
 
 
@@ -107,6 +107,7 @@ def task_from_json(record: Any, where: str, if_no_handler: str = 'add a "handler
         options |= {name: _seconds(record[name], name) for name in SECONDS if name in record}
         options |= {"cost": _cost(record["cost"])} if "cost" in record else {}
         options |= {"after": _keys(record["after"])} if "after" in record else {}
+        options |= {"tags": record["tags"]} if "tags" in record else {}
         at = read_moment(_text(record["at"], "at")) if "at" in record else None
         return new_task(_text(record["handler"], "handler"), arguments, at=at, **options)
     except Refused as error:

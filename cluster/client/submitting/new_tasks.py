@@ -30,6 +30,7 @@ from quorate.cluster.values.option_names import (
 )
 from quorate.cluster.values.refusals import why_invalid_cost
 from quorate.cluster.values.similar_tasks import SimilarTasks
+from quorate.cluster.values.tags import inherit, running_parent, why_invalid_tags
 from quorate.cluster.values.task import UNIQUE_FOR_MIN_S, UNIQUE_FOR_S, GuaranteeName, NewTask, Priority, RunIf, WhenDue
 from quorate.cluster.values.timing import wall_ms
 from quorate.executor import PayloadError
@@ -59,6 +60,7 @@ class SharedOptions(TypedDict, total=False):
     after: object
     run_if: RunIf
     alias: str
+    tags: list[str] | tuple[str, ...]
 
 
 class TaskOptions(SharedOptions, total=False):
@@ -181,6 +183,9 @@ def call_task(
         if name == "cost":
             if reason := why_invalid_cost(value):
                 raise Refused(reason)
+        elif name == "tags":
+            if reason := why_invalid_tags(value):
+                raise Refused(reason)
         elif name == "after":
             fields[name] = encode_after(value)
         elif not isinstance(value, (int, float) if is_duration else str):
@@ -189,6 +194,9 @@ def call_task(
         fields["unique_for_s"] = UNIQUE_FOR_MIN_S  # on the wire, 0 would mean the default window
     if type(key) is not int or not 0 <= key < 1 << 63:
         raise Refused(f"key={key!r}: expected a task key, which is a positive integer")
+    parent, inherited = running_parent()
+    if inherited or "tags" in fields:
+        fields["tags"] = inherit(inherited, fields.get("tags", ()))
     encoded = _encode(handler, args, kwargs)
     at_ms = 0 if at is None else wall_ms(at)
     task = NewTask(
@@ -200,6 +208,7 @@ def call_task(
         unsure=unsure,
         option_keywords=option_keywords,
         module=module,
+        parent=parent,
         **fields,
     )
     if task.guarantee:

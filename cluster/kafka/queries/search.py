@@ -13,6 +13,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager
+from copy import copy
 from heapq import merge
 from itertools import groupby
 from operator import attrgetter
@@ -54,6 +55,12 @@ class Search:
         self.timeout_s = timeout_s
         # Without this request, the consumer looks up the partition leaders only a second after it is asked to read.
         self.partitions = partitions_in(consumer, topics, timeout_s, kafka)
+
+    def only(self, topics: Sequence[str]) -> Search:
+        """Return a search of some of the topics, with the same consumer."""
+        narrowed = copy(self)
+        narrowed.partitions = [partition for partition in self.partitions if partition[0] in topics]
+        return narrowed
 
     def bounds(self) -> dict[PartitionId, Span]:
         """Return the span of each partition's stored records."""

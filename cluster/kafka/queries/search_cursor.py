@@ -33,6 +33,11 @@ class Cursor:
         return self._steps[0] if self._steps else {}
 
     @property
+    def steps(self) -> list[Step]:
+        """The unread spans of all steps."""
+        return [step for step in self._steps if step]
+
+    @property
     def is_finished(self) -> bool:
         return not any(self._steps)
 
@@ -61,6 +66,11 @@ class Cursor:
         """Record that the current step, reading backward, has read the partition's offsets from `stop` on."""
         if (span := self._steps[0].pop(partition, None)) and span.first < stop:
             self._steps[0][partition] = Span(span.first, stop)
+
+    def restore(self, partition: PartitionId, span: Span) -> None:
+        """Count offsets as unread again, which the current step has just read."""
+        first, stop = self._steps[0].get(partition, span)
+        self._steps[0][partition] = Span(min(first, span.first), max(stop, span.stop))
 
 
 def one_by_one(spans: Step, place: str = "") -> list[Step]:

@@ -21,6 +21,7 @@ from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.recovery.owner_upkeep import OwnerUpkeep
 from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.search.task_search import TaskSearch
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.key_gate import KeyGate
 from quorate.cluster.node.submitting.local_keys import LocalKeys
@@ -50,6 +51,7 @@ class ApiComponents:
     delayed: DelayedTasks
     doubts: Doubts
     history: TaskHistory
+    search: TaskSearch
     explanations: TaskInspector
     views: NodeViews
     runs: NodeRuns

@@ -1,4 +1,4 @@
-"""The node's API methods for the dead-letter queue, tasks in doubt and the run history."""
+"""The node's API methods for the dead-letter queue, tasks in doubt, the run history and searches."""
 
 from __future__ import annotations
 
@@ -13,8 +13,10 @@ from quorate.cluster.values.views import (
     HistoryPage,
     OvertakenPage,
     ResolvedView,
+    SearchPage,
     SettledPage,
     TaskFilter,
+    TaskQuery,
 )
 from quorate.executor.internal_api import join_zones
 
@@ -164,6 +166,24 @@ class OutcomeApi:
             Unavailable: Kafka did not respond in time.
         """
         return self._components.history.page(chosen, cursor=cursor, limit=limit, timeout_s=timeout_s)
+
+    def search(self, query: TaskQuery, *, cursor: str, limit: int, timeout_s: float) -> SearchPage:
+        """Find one page of tasks in any state.
+
+        Args:
+            query: What to look for.
+            cursor: The cursor of the previous page, or an empty string for the first page.
+            limit: Maximum number of tasks.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The tasks, and the cursor for the next page.
+
+        Raises:
+            Refused: The query or cursor is invalid.
+            Unavailable: Kafka did not respond in time.
+        """
+        return self._components.search.page(query, cursor=cursor, limit=limit, timeout_s=timeout_s)
 
     def explain(self, key: int, *, utc_offset_s: int, timeout_s: float, with_dependents: bool = False) -> ExplainView:
         """Explain a task's state, including why it has not run yet or ran twice.

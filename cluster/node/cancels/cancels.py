@@ -25,7 +25,6 @@ from quorate.cluster.node.cancels.cancel_answer import (
     unacknowledged_sessions,
 )
 from quorate.cluster.node.cancels.cancels_table import CancelsTable, unwanted
-from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.members.session_names import SessionNames
 from quorate.cluster.values.errors import Unavailable
 from quorate.cluster.values.task import Cancellation
@@ -41,15 +40,20 @@ _log = logging.getLogger(__name__)
 
 
 class Cancels:
-    """Implements the cancel call. Thread-safe. `name` is this node's name."""
+    """Implements the cancel call. Thread-safe. `name` is this node's name, and `record` adds to the history."""
 
     def __init__(
-        self, name: str, ledger: KeyService, table: CancelsTable, history: TaskHistory, hasten_checks: HastenChecks
+        self,
+        name: str,
+        ledger: KeyService,
+        table: CancelsTable,
+        record: Callable[[Sequence[int]], None],
+        hasten_checks: HastenChecks,
     ) -> None:
         self._name = name
         self._ledger = ledger
         self._table = table
-        self._history = history
+        self._record = record
         self._hasten_checks = hasten_checks
 
     def cancel(self, keys: Sequence[int], *, is_forced: bool, timeout_s: float) -> list[Cancellation]:
@@ -131,7 +135,7 @@ class Cancels:
             raise Unavailable(
                 f"no node will run these tasks, but they are not yet marked as cancelled, so cancel them again: {error}"
             ) from error
-        self._history.cancelled(keys)
+        self._record(keys)
 
     def _ledger_facts(self, keys: Sequence[int]) -> list[LedgerFacts]:
         """Return each key's outcome and claim, and the issued keys."""

@@ -20,6 +20,7 @@ from typing import NamedTuple
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.search import SEARCH_MAX_S, Row, row_of, search_deadline
 from quorate.cluster.node.dependencies.job_graph import packed_dependencies
+from quorate.cluster.node.descriptions import describe
 from quorate.cluster.node.queues.unfinished_pages import FirstTasks, Query, state_until_due
 from quorate.cluster.node.retries.retry_record import last_error
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
@@ -123,4 +124,5 @@ def _view(task: _DelayedTask) -> DelayedView:
         after=envelope.after,
         error=last_error(envelope),
         has_dependencies=bool(packed_dependencies(envelope)),
+        description=describe(envelope, record.queue),
     )

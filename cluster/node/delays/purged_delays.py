@@ -8,6 +8,7 @@ pass. It is then cancelled when it is due, or as soon as it blocks an order key 
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 
 from pyroaring import BitMap64
@@ -16,7 +17,6 @@ from quorate.cluster.kafka.queries.search import SEARCH_MAX_S
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
 from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.flow.node_state import NodeContext
-from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.ordering.order_upkeep import OrderCursor
 from quorate.cluster.values.errors import RecordError, Unavailable
@@ -32,13 +32,15 @@ _log = logging.getLogger(__name__)
 class PurgedDelays(OnDemandThread):
     """Does the next part of the work when `start_if_needed` is called. It uses a thread, because it reads from Kafka."""
 
-    def __init__(self, context: NodeContext, delays: DelayLookup, delayed: DelayedTasks, history: TaskHistory) -> None:
+    def __init__(
+        self, context: NodeContext, delays: DelayLookup, delayed: DelayedTasks, record: Callable[[Sequence[int]], None]
+    ) -> None:
         self._ledger = context.ledger
         self._orders = context.orders
         self._limits = context.limits
         self._labels = context.labels
         self._delays = delays
-        self._history = history
+        self._record = record
         self._delayed = delayed
         self._cursor = OrderCursor(context.orders)
         self._scanned_for: object = None  # the purges at the last pass over the tiers
@@ -72,7 +74,7 @@ class PurgedDelays(OnDemandThread):
         issued_below = self._ledger.high_water()  # one foreign key would make the ledger refuse all
         if keys := [key for key in keys if key < issued_below]:
             answers = zip(keys, self._ledger.cancel(keys), strict=True)
-            self._history.cancelled([key for key, answer in answers if answer.kind is CancelKind.CANCELLED])
+            self._record([key for key, answer in answers if answer.kind is CancelKind.CANCELLED])
 
     def _is_purged(self, task: Envelope) -> bool:
         lane = self._labels.lane_for(task.handler, task.kind)

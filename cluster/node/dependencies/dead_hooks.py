@@ -20,7 +20,16 @@ from typing import Any, NamedTuple, Protocol
 from quorate.cluster.node.retries.retry_record import cut, encode_copy
 from quorate.cluster.values.celery_endings import is_needless
 from quorate.cluster.values.dependencies import IF_DEAD, Dependencies
-from quorate.cluster.values.formats.envelope import DEPENDENCIES, RECORD_BYTES_MAX, TENANT_ID, TRACE, Envelope
+from quorate.cluster.values.formats.envelope import (
+    DEPENDENCIES,
+    HIDDEN,
+    PARENT,
+    RECORD_BYTES_MAX,
+    TAGS,
+    TENANT_ID,
+    TRACE,
+    Envelope,
+)
 from quorate.consensus import BindAnswer, ConsensusError
 from quorate.executor import PAYLOAD_BYTES_MAX, Handler, PayloadError, decode_arguments, encode_arguments
 from quorate.executor.internal_api import pack_keys
@@ -32,6 +41,7 @@ BOUND_MS = 86_400_000  # a node that was cut off may report the same failure lon
 ERROR_BYTES_MAX = 4000
 ERROR_BYTES_MIN = 40  # enough for the name of an exception
 LENGTH_BYTES = 2  # msgpack needs this much more for the length of a long string
+HIDDEN_ARGUMENTS = ("1", "2")  # the dead task's, which only its own handler knows how to mask
 CALLS_MAX = 500
 REPEAT_AFTER_S = 0.2
 _TRACEBACK = re.compile(r"\n(  \+ Exception Group )?Traceback \(")
@@ -45,7 +55,9 @@ def hook_envelope(declared: Handler | None, key: int, dead: Envelope, error: str
     depth = found if type(found := dead.options.get(HOOK_DEPTH)) is int else 0
     if declared is None or not declared.on_dead or depth >= DEPTH_MAX or is_needless(declared.on_dead, error):
         return None
-    options = {name: dead.options[name] for name in (TENANT_ID, TRACE) if name in dead.options}
+    options = {name: dead.options[name] for name in (TENANT_ID, TRACE, TAGS) if name in dead.options}
+    options[PARENT] = key
+    options[HIDDEN] = HIDDEN_ARGUMENTS
     options[HOOK_DEPTH] = depth + 1
     options[DEPENDENCIES] = Dependencies(pack_keys([key]), IF_DEAD)
     hook = Envelope(handler=declared.on_dead, arguments=b"", submitted_ms=now_ms, options=options)

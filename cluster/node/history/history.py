@@ -1,7 +1,7 @@
 """Stores finished runs in the history topic once a second, and searches that topic.
 
-The history is in Kafka, so any node can answer for the whole cluster. `HistoryBuffer` buffers the finished runs, and
-leaves out some successful ones under load. They are written in *blocks*, one Kafka record each, to a single partition.
+The history is in Kafka, so any node can answer for the whole cluster. `HistoryBuffer` buffers the finished runs.
+They are written in *blocks*, one Kafka record each, to a single partition.
 
 A search goes backward from the newest block. It stops when the page is full, or after a few seconds, and returns a
 cursor for the next page. A cursor is "OFFSET:ROWS": the block at which to continue, and how many of its runs are still
@@ -12,23 +12,27 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import chain, starmap
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, parse_cursor
 from quorate.cluster.kafka.writing.delivery_reports import Answer
 from quorate.cluster.kafka.writing.producer import TaskProducer
+from quorate.cluster.node.descriptions import ended_run
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
 from quorate.cluster.node.history.history_search import HistorySearch, validate_filter
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.formats.history_block import encode_blocks
+from quorate.cluster.values.formats.envelope import Envelope
+from quorate.cluster.values.formats.history_block import EndedRun, RunState, encode_blocks
 from quorate.cluster.values.log.records import Span
 from quorate.cluster.values.log.topics import history_topic
 from quorate.cluster.values.views import HistoryPage, TaskFilter
 
 PARTITION = 0
 PAGE_RUNS_MAX = 500
+FLUSH_S = 0.4
 
 _log = logging.getLogger(__name__)
 
@@ -53,8 +57,10 @@ class TaskHistory:
         self._producer = producer
         self._history_buffer = history_buffer
         self._node = node
-        self._is_kept = is_kept
+        self.is_kept = is_kept
         self._store_lock = threading.Lock()
+        self._answered = threading.Condition()
+        self._unanswered = 0  # blocks
         self.counters = {"history_runs": 0, "history_left_out": 0, "history_lost": 0}
 
     def store(self) -> None:
@@ -64,22 +70,37 @@ class TaskHistory:
             taken = [(name, *buffer.take()) for name, buffer in buffers]
             self.counters["history_runs"] += sum(len(runs) for _, runs, _ in taken)
             self.counters["history_left_out"] += sum(left_out for _, _, left_out in taken)
-        for block in chain.from_iterable(starmap(encode_blocks, taken)):
-            self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
+            for block in chain.from_iterable(starmap(encode_blocks, taken)):
+                with self._answered:
+                    self._unanswered += 1
+                self._producer.send(self._topic, [(b"", block)], self._on_delivery, fixed_partition=PARTITION)
+
+    def flush(self) -> None:
+        """Like `store`, but wait up to `FLUSH_S` until Kafka has the runs."""
+        self.store()
+        with self._answered:
+            self._answered.wait_for(lambda: not self._unanswered, FLUSH_S)
 
     def cancelled(self, keys: Sequence[int]) -> None:
         """Record that the tasks with these keys were cancelled, without waiting for the next periodic `store`.
 
         If the Raft state is lost, it is rebuilt from Kafka, where the history is the only trace of a cancellation.
         """
-        self._history_buffer.record_cancelled(keys)
+        now_ms = wall_clock_ms()
+        self._history_buffer.add([EndedRun(key, "", "", RunState.CANCELLED, 0, now_ms, now_ms) for key in keys])
+        self.store()
+
+    def describe_cancelled(self, tasks: Iterable[tuple[int, Envelope, Collection[str]]]) -> None:
+        """Record cancellations again, each with the task's envelope and hidden arguments. Readers show only these."""
+        now_ms = wall_clock_ms()
+        self._history_buffer.add([ended_run(*task, RunState.CANCELLED, 0, now_ms) for task in tasks])
         self.store()
 
     def page(self, run_filter: TaskFilter, *, cursor: str, limit: int, timeout_s: float) -> HistoryPage:
         """Return one page of matching runs, newest first. Raises `Refused`, `Unavailable`."""
         validate_filter(run_filter)
         position = parse_cursor(cursor)
-        if not self._is_kept:
+        if not self.is_kept:
             return HistoryPage(runs=(), cursor="", looked=0, total=0, is_kept=False)
         deadline = search_deadline(timeout_s / 2)
         search = HistorySearch(chosen=run_filter, limit=max(1, min(limit, PAGE_RUNS_MAX)))
@@ -108,6 +129,9 @@ class TaskHistory:
 
     def _on_delivery(self, answers: Sequence[Answer]) -> None:
         """Count failed writes. They are not retried, because the history is kept on a best-effort basis."""
+        with self._answered:
+            self._unanswered -= len(answers)
+            self._answered.notify_all()
         for _, reason in answers:
             if reason is not None:
                 self.counters["history_lost"] += 1

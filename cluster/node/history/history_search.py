@@ -16,8 +16,6 @@ from quorate.cluster.values.formats.history_block import EndedRun, HistoryBlock,
 from quorate.cluster.values.log.records import StoredRecord
 from quorate.cluster.values.views import RunView, TaskFilter
 
-# Under high load, the history keeps only a sample of the runs in these states.
-SAMPLED = (RunState.DONE, RunState.CANCELLED, RunState.EXPIRED)
 LATE_MS = 120_000  # tolerance between a block's timestamp and its runs, for Kafka outages and clock skew
 
 
@@ -28,7 +26,7 @@ class HistorySearch:
     Attributes:
         chosen: The query: the filter that a run must match.
         back_to_ms: How far back in time the search has reached.
-        left_out: The number of runs in the searched blocks that sampling did not record, and that might have matched.
+        left_out: The number of runs in the searched blocks that were counted but not recorded.
         unreadable: The number of records that are malformed or were written by a newer version.
         is_over: Whether no older block can match.
     """
@@ -41,6 +39,7 @@ class HistorySearch:
     left_out: int = 0
     unreadable: int = 0
     is_over: bool = False
+    _cancelled: set[int] = field(default_factory=set)  # a cancellation is first recorded without a description
 
     @property
     def is_full(self) -> bool:
@@ -63,11 +62,12 @@ class HistorySearch:
         at = len(runs)
         while at and not self.is_full:
             at -= 1
-            if self._matches(runs[at]):
-                self.found.append(_view(runs[at], block.node))
+            if self._matches(run := runs[at]) and (run.handler or run.key not in self._cancelled):
+                self.found.append(_view(run, block.node))
+                self._cancelled.update([run.key] if run.state == RunState.CANCELLED else ())
         self.cursor = f"{record.offset}:{at}"
         # Count a block's unrecorded runs once, when it has been searched to its start.
-        if not at and self._matches_node_and_time(block) and chosen.state in ("", *SAMPLED) and not chosen.error:
+        if not at and self._matches_node_and_time(block):
             self.left_out += block.left_out
 
     def _may_match(self, block: HistoryBlock) -> bool:
@@ -78,6 +78,7 @@ class HistorySearch:
             and (not chosen.keys or any(block.key_min <= key <= block.key_max for key in chosen.keys))
             and (not chosen.handler or chosen.handler in block.handlers)
             and (not chosen.state or chosen.state in block.states)
+            and block.mentions(list(filter(None, (chosen.error, chosen.tenant))))
         )
 
     def _matches_node_and_time(self, block: HistoryBlock) -> bool:

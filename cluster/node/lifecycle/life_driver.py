@@ -161,7 +161,7 @@ class LifeDriver:
         self, keys: Sequence[int], run_s: Mapping[int, float], now: float, results: Sequence[bytes] = ()
     ) -> None:
         """Report successful runs. `run_s` has the run times of those that took at least `LONG_S`."""
-        self._record_sample(keys, RunState.DONE, run_s)
+        self._record_runs(keys, RunState.DONE, run_s)
         if keys and not results and min(keys) < self._result_floor():
             results = [NONE_RESULT] * len(keys)  # without a record, readers could not tell None from an expired result
         if not results and len(keys) <= FEW_RESULTS:
@@ -279,17 +279,11 @@ class LifeDriver:
             self.counters[ending.value] += 1
         return describe_end(ending, outcome, record, self._retry_planner)
 
-    def _record_sample(self, keys: Sequence[int], state: RunState, run_s: Mapping[int, float] = NO_TIMES) -> None:
-        """Add a sample of these tasks, which ended without an error, to the history."""
-        first_attempts: list[int] = []
-        for key in self._history_buffer.sample(keys, run_s):
-            if self.life.claim_of(key)[0] > 1:
-                self._record_run(key, state, run_s=run_s.get(key, 0.0))
-            elif key in self.life:
-                first_attempts.append(key)
-        if first_attempts:
-            values = [record.value for record in self.life.records(first_attempts)]
-            self._history_buffer.record_batch(first_attempts, values, state, run_s)
+    def _record_runs(self, keys: Sequence[int], state: RunState, run_s: Mapping[int, float] = NO_TIMES) -> None:
+        """Add these tasks, which ended without an error, to the history."""
+        if self._history_buffer.is_enabled and (tasks := self.life.in_flight(keys)):
+            attempts = [task.attempt or 1 for task in tasks]
+            self._history_buffer.record_batch([task.record for task in tasks], attempts, state, run_s)
 
     def _record_run(self, key: int, state: RunState, *, run_s: float = 0.0, error: str = "") -> None:
         """Record a run in the history. A run without a claim counts as the first attempt."""
@@ -326,7 +320,7 @@ class LifeDriver:
                 counters[event.outcome] += len(event.keys) - overtaken
                 counters["marked"] += len(event.keys) - overtaken
                 if event.outcome in (RunState.CANCELLED, RunState.EXPIRED):
-                    self._record_sample(event.keys, RunState(event.outcome))
+                    self._record_runs(event.keys, RunState(event.outcome))
             case DoubtAnswered():
                 counters["doubted"] += len(event.doubted)
             case _:

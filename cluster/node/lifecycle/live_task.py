@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from types import MappingProxyType
+from typing import Any, NamedTuple
 
 from quorate.cluster.node.lifecycle.suspects import NO_INTERRUPTION, Interruption
 from quorate.cluster.node.retries.retry_record import NO_SUSPICION, Suspicion
@@ -40,6 +41,9 @@ class Disposal(NamedTuple):
     reason: str = ""
 
 
+NO_OPTIONS: Mapping[str, Any] = MappingProxyType({})
+
+
 class Record(NamedTuple):
     """A task record as it was read from Kafka.
 
@@ -53,6 +57,8 @@ class Record(NamedTuple):
         retry_of: The keys of the dead tasks that operators retried in turn to create this one, newest first.
         suspicion: The node deaths that are stored in the record.
         interruption: The node deaths that the ledger has recorded since.
+        submitted_ms: As in the envelope.
+        options: As in the envelope.
     """
 
     task: Task
@@ -66,6 +72,8 @@ class Record(NamedTuple):
     retry_of: tuple[int, ...] = ()
     suspicion: Suspicion = NO_SUSPICION
     interruption: Interruption = NO_INTERRUPTION
+    submitted_ms: int = 0
+    options: Mapping[str, Any] = NO_OPTIONS
 
 
 class State(enum.StrEnum):  # a StrEnum, because its hash is faster than that of an Enum

@@ -21,7 +21,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from quorate.cluster.node.lifecycle.events import RecordsArrived
-from quorate.cluster.node.lifecycle.live_task import Disposal, Record, Terms
+from quorate.cluster.node.lifecycle.live_task import NO_OPTIONS, Disposal, Record, Terms
 from quorate.cluster.node.lifecycle.suspects import NO_INTERRUPTION, Evidence, LedgerReads
 from quorate.cluster.node.lifecycle.terms import HandlerTerms
 from quorate.cluster.node.limits.operator_rules import OperatorRules
@@ -48,6 +48,7 @@ from quorate.cluster.values.formats.envelope import (
     expiry_of,
     metadata_of,
     retried_keys_of,
+    tags_of,
     tenant_id_of,
     trace_of,
 )
@@ -161,7 +162,7 @@ class RecordClassifier:
             # A record that cannot run may be stale, and must then not dead-letter a task whose retry is pending.
             needs_claim |= disposal is not None and disposal.outcome is Outcome.DEAD
             fields = task, envelope.after, origin, offset, terms, value, needs_claim, disposal, retry_of
-            decoded.append(_new(Record, (*fields, suspicion, interruption)))
+            decoded.append(_new(Record, (*fields, suspicion, interruption, envelope.submitted_ms, options)))
         return [*undecodable, RecordsArrived(records=decoded)] if decoded else undecodable
 
 
@@ -193,6 +194,7 @@ def _task(key: int, envelope: Envelope, priority: str, stored_s: float) -> Task:
             tenant_id_of(options),
             failures_of(envelope).get(DEFAULT_RULE, 0) if is_retry else 0,
             found.keys if DEPENDENCIES in options and (found := dependencies_of(options)) else b"",
+            tags_of(options),
         ),
     )
 
@@ -201,7 +203,7 @@ def _plain_records(
     batches: Sequence[RawRecords], keys: Sequence[int], columns: Columns, terms: Mapping[str, Terms]
 ) -> list[Record]:
     """Return a `Record` for each task of similar batches. They were decoded into columns, so none has options."""
-    handlers, kinds, arguments, _ = columns
+    handlers, kinds, arguments, submitted_ms = columns
     origins, _, values, offsets, (must_claim, *_), _, stored_s = zip(*batches, strict=True)
     sizes = list(map(len, offsets))
     needs_claim = {name: must_claim or each.guarantee is not Guarantee.AT_LEAST_ONCE for name, each in terms.items()}
@@ -225,6 +227,7 @@ def _plain_records(
         repeat(""),  # tenant
         zeros,  # failures
         repeat(b""),  # after
+        repeat(()),  # tags
     )
     record_columns: tuple[Iterable[Any], ...] = (
         map(_new, repeat(Task), zip(*task_columns, strict=False)),
@@ -238,5 +241,7 @@ def _plain_records(
         repeat(()),  # retry_of
         repeat(NO_SUSPICION),
         repeat(NO_INTERRUPTION),
+        submitted_ms,
+        repeat(NO_OPTIONS),
     )
     return list(map(_new, repeat(Record), zip(*record_columns, strict=False)))

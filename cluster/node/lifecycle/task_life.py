@@ -156,6 +156,10 @@ class TaskLife:
         """Return the records of these keys, which must all be in flight."""
         return [self._store.tasks[key].record for key in keys]
 
+    def in_flight(self, keys: Iterable[int]) -> list[LiveTask]:
+        """Return those of these tasks that are in flight. The caller must not change them."""
+        return list(filter(None, map(self._store.tasks.get, keys)))
+
     def keys(self) -> Set[int]:
         """Return a live view of the keys, oldest first."""
         return self._store.tasks.keys()

@@ -29,6 +29,7 @@ class HandlerDirectory:
         limits: By handler, the named limits of each version, or None where they are unknown.
         on_workers: The handlers that workers with sessions have declared, including workers that have left.
         batches: The `batch` option of each batch handler that a live worker has.
+        hidden: The hidden arguments of all versions of each handler that has any, including those of departed workers.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
@@ -39,6 +40,7 @@ class HandlerDirectory:
     limits: Mapping[str, Collection[tuple[Limit, ...] | None]] = field(default_factory=dict)
     on_workers: Collection[str] = ()
     batches: Mapping[str, Batch] = field(default_factory=dict)
+    hidden: Mapping[str, Collection[str]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
@@ -54,10 +56,13 @@ class HandlerDirectory:
                 limits.setdefault(handler, set()).add(declared)
         absent = {handler for news in others for handler in news.absent}
         dead = max((news.dead for news in others), default=0)
-        return cls(versions, modules, absent, any(news.has_waiters for news in others), dead, limits)
+        hidden = _by_handler((handler, text.split()) for news in others for handler, text in news.hidden.items())
+        return cls(versions, modules, absent, any(news.has_waiters for news in others), dead, limits, hidden=hidden)
 
     @classmethod
-    def of_workers(cls, live: Iterable[Handler], on_workers: Collection[str]) -> Self:
+    def of_workers(
+        cls, live: Iterable[Handler], on_workers: Collection[str], hidden: Iterable[tuple[str, Iterable[str]]] = ()
+    ) -> Self:
         versions: dict[str, set[str | None]] = {}
         modules: dict[str, set[str]] = {}
         limits: dict[str, set[tuple[Limit, ...] | None]] = {}
@@ -68,7 +73,14 @@ class HandlerDirectory:
             limits.setdefault(handler.name, set()).add(handler.limits)
             if handler.batch is not None:
                 batches[handler.name] = handler.batch
-        return cls(ByHandler(versions), modules, limits=ByHandler(limits), on_workers=on_workers, batches=batches)
+        return cls(
+            ByHandler(versions),
+            modules,
+            limits=ByHandler(limits),
+            on_workers=on_workers,
+            batches=batches,
+            hidden=_by_handler(hidden),
+        )
 
     def with_workers(self, workers: HandlerDirectory) -> HandlerDirectory:
         """Return this directory of nodes together with a result of `of_workers`."""
@@ -79,6 +91,7 @@ class HandlerDirectory:
             limits=_united(self.limits, workers.limits),
             on_workers=workers.on_workers,
             batches=workers.batches,
+            hidden=_united(self.hidden, workers.hidden),
         )
 
     def knows(self, handler: str) -> bool:
@@ -99,6 +112,13 @@ class HandlerDirectory:
     def limits_with(self, handler: str, local: Handler | None) -> list[tuple[Limit, ...] | None]:
         """Return the named limits of each version of a handler, beginning with this node's."""
         return [*([] if local is None else [local.limits]), *self.limits.get(handler, ())]
+
+
+def _by_handler(pairs: Iterable[tuple[str, Iterable[str]]]) -> dict[str, set[str]]:
+    united: dict[str, set[str]] = {}
+    for handler, values in pairs:
+        united.setdefault(handler, set()).update(values)
+    return united
 
 
 def _united(

@@ -25,7 +25,7 @@ from quorate.executor import HandlerError, Limit
 KEYS_MAX = 500  # 10 kB per second to each peer
 PROGRESS_MAX = 100
 HANDLERS_MAX = 1000
-# Bounds `parameters` and `modules`, each for all handlers together. If a handler's parameters are left out, the other
+# Bounds `parameters`, `modules` and `hidden`, each for all handlers together. If a handler's parameters are left out, the other
 # nodes accept any arguments for it.
 PARAMETERS_CHARACTERS_MAX = 20_000
 NOTE_CHARACTERS_MAX = 100
@@ -74,6 +74,7 @@ class NodeNews:
         absent: The handlers of remote workers that have not reconnected since the node restarted.
         parameters: The parameter list of each handler, where known.
         modules: The module that defines each handler.
+        hidden: The hidden arguments of each handler that has any, separated by spaces.
         run_s: The mean run time of each handler, where measured.
         runs: The finished runs and the age of the running tasks, for the handlers in `run_s` or `running`.
         running: The number of running tasks of each handler that has any.
@@ -96,6 +97,7 @@ class NodeNews:
     absent: Sequence[str] = ()
     parameters: Mapping[str, str] = field(default_factory=dict)
     modules: Mapping[str, str] = field(default_factory=dict)
+    hidden: Mapping[str, str] = field(default_factory=dict)
     run_s: Mapping[str, float] = field(default_factory=dict)
     runs: Mapping[str, RunTotals] = field(default_factory=dict)
     running: Mapping[str, int] = field(default_factory=dict)
@@ -128,6 +130,7 @@ def encode_news(news: NodeNews) -> bytes:
         "absent": list(news.absent[:HANDLERS_MAX]),
         "parameters": _bounded_texts(news.parameters),
         "modules": _bounded_texts(news.modules),
+        "hidden": _bounded_texts(news.hidden),
         "run_s": dict(list(news.run_s.items())[:HANDLERS_MAX]),
         "runs": dict(list(news.runs.items())[:HANDLERS_MAX]),
         "running": dict(list(news.running.items())[:HANDLERS_MAX]),
@@ -253,6 +256,7 @@ def decode_news(status: bytes) -> NodeNews:
             absent=tuple(str(name) for name in data.get("absent", ())),
             parameters={str(name): str(text) for name, text in data.get("parameters", {}).items()},
             modules={str(name): str(text) for name, text in data.get("modules", {}).items()},
+            hidden={str(name): str(text) for name, text in data.get("hidden", {}).items()},
             run_s={str(name): float(run_s) for name, run_s in data.get("run_s", {}).items()},
             runs={str(name): RunTotals(int(n), float(age_s)) for name, (n, age_s) in data.get("runs", {}).items()},
             running={str(name): int(count) for name, count in data.get("running", {}).items()},

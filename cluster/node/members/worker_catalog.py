@@ -15,7 +15,7 @@ from itertools import chain
 from quorate.cluster.node.members.handler_directory import EMPTY_DIRECTORY, HandlerDirectory
 from quorate.cluster.node.members.workers_table import WorkersTable
 from quorate.cluster.values.workers.handler_patterns import ByHandler, HandlerNames
-from quorate.cluster.values.workers.manifest import Manifest, decode_manifest, names_in
+from quorate.cluster.values.workers.manifest import Manifest, decode_manifest, hidden_in, names_in
 from quorate.executor import Handler, HandlerError
 
 _log = logging.getLogger(__name__)
@@ -37,6 +37,7 @@ class WorkerCatalog:
         self.directory = EMPTY_DIRECTORY
         self._lock = threading.Lock()
         self._names: Mapping[bytes, Collection[str]] = {}  # of each complete manifest
+        self._hidden: Mapping[bytes, Collection[tuple[str, frozenset[str]]]] = {}  # likewise
         self._source_names: dict[bytes, str] = {}
 
     def manifest(self, digest: bytes) -> Manifest | None:
@@ -69,8 +70,13 @@ class WorkerCatalog:
                 digest: self._names.get(digest) or list(map(sys.intern, names_in(each.data)))
                 for digest, each in stored.items()
             }
+            self._hidden = {
+                digest: self._hidden[digest] if digest in self._hidden else hidden_in(each.data)
+                for digest, each in stored.items()
+            }
             self._source_names = {digest: name for digest, name in self._source_names.copy().items() if digest in live}
             self.live = live
             handlers = [each for manifest in live.values() for each in manifest.handlers.values()]
             self.declared = ByHandler({each.name: each for each in handlers})
-            self.directory = HandlerDirectory.of_workers(handlers, HandlerNames(chain(*self._names.values())))
+            names = HandlerNames(chain(*self._names.values()))
+            self.directory = HandlerDirectory.of_workers(handlers, names, chain(*self._hidden.values()))

@@ -27,12 +27,14 @@ from quorate.cluster.node.queues.peer_queries import PeerQueries
 from quorate.cluster.node.queues.waiting_tasks import WaitingTasks
 from quorate.cluster.node.schedules.scheduler import ScheduleRunner
 from quorate.cluster.node.schedules.schedules import Schedules
+from quorate.cluster.node.search.task_search import TaskSearch
 from quorate.cluster.node.submitting.alias_keeper import AliasKeeper
 from quorate.cluster.node.submitting.debounced_submits import DebouncedSubmits
 from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.local_keys import Layout, LocalKeys
 from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.task_status.cancelled_records import CancelledRecords
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.jobs import Jobs
@@ -71,6 +73,9 @@ class ApiParts:
         delayed = DelayedTasks(access, prefix, ledger, running.is_replaced)  # lists them by due time
         dead = DeadTasks(settings, ledger, running.results, submits, kafka.producers.durable, local.others, aliases)
         stored_tasks = StoredTasks(access, prefix)  # finds the Kafka records of unfinished tasks
+        self.cancelled_records = CancelledRecords(
+            history, self.delay_lookup, StoredTasks(access, prefix), routes.known.hidden, local.failed
+        )
         doubts = Doubts(ledger, stored_tasks, sites.envelope, kafka.producers.durable, prefix)
         changes = OperatorChanges(
             ledger, limits, local.permits.pauses, lambda: local.permits.clock.read(time.monotonic(), wall_clock_ms())
@@ -102,7 +107,7 @@ class ApiParts:
             local, sites, running.results, local.reports, self.delay_lookup, waiters=waiters, gate=gate
         )
         backlog = BacklogTracker(local, routes, local.catalog, partition_count=lambda: scanner.task_partitions)
-        local_tasks = LocalTasks(sites)
+        local_tasks = LocalTasks(sites, history)
         # Asks the other nodes for their tasks, and answers the same query from them.
         peer_queries = PeerQueries(local, local_tasks.reply)
         jobs = Jobs(settings, ledger, running.results)
@@ -151,7 +156,7 @@ class ApiParts:
                 settings.name,
                 ledger,
                 local.cancels,
-                history,
+                self.cancelled_records.record,
                 RetryChecks(self.delay_lookup, stored_tasks, early).hasten,
             ),
             jobs=jobs,
@@ -159,6 +164,7 @@ class ApiParts:
             delayed=delayed,
             doubts=doubts,
             history=history,
+            search=TaskSearch(local, task_states, peer_queries),
             views=NodeViews(
                 local,
                 sites,

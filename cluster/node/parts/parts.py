@@ -71,7 +71,7 @@ class BackgroundParts:
         self.topic_chores = TopicChores(local, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies)
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         self.limit_shares = SharedTotals(limits.own, ledger, executor, running.flow.own, failed=local.failed)
-        self.purged_delays = PurgedDelays(local, api.delay_lookup, components.delayed, components.history)
+        self.purged_delays = PurgedDelays(local, api.delay_lookup, components.delayed, api.cancelled_records.record)
         self.delay_indexer = DelayIndexer(api.delay_lookup, local.failed)
         chores = (
             self.limit_shares.start_if_needed,
@@ -125,6 +125,7 @@ class Parts:
         self._dispatch_services: dict[Service, Start] = {
             background.delay_indexer: Start.SEPARATELY,
             background.purged_delays: Start.SEPARATELY,
+            api.cancelled_records: Start.SEPARATELY,
             background.limit_shares: Start.SEPARATELY,
             api.scheduler: Start.SEPARATELY,
             api.needed_results: Start.CAUGHT_UP,

@@ -22,6 +22,7 @@ from quorate.cluster.node.parts.kafka_parts import KafkaParts
 from quorate.cluster.node.parts.local_parts import LocalParts
 from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.node.workers.connected_worker import Host
+from quorate.cluster.values.argument_text import hidden_by
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.consensus import ConsensusError, KeyService
 
@@ -31,7 +32,9 @@ class RunningParts:
 
     def __init__(self, local: LocalParts, kafka: KafkaParts, *, is_refused: Callable[[str], bool]) -> None:
         settings, ledger = local.settings, local.ledger
-        self.history_buffer = HistoryBuffer(is_enabled=settings.history_mb > 0)
+        self.history_buffer = HistoryBuffer(
+            lambda name: hidden_by(local.executor.handlers.get(name)), is_enabled=settings.history_mb > 0
+        )
         self.scanner = LogScanner(
             settings.kafka_access,
             settings.prefix,

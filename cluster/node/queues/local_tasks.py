@@ -14,7 +14,8 @@ from dataclasses import replace
 from itertools import islice
 
 from quorate.cluster.clocks import wall_clock_ms
-from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Reply, Why
+from quorate.cluster.node.history.history import TaskHistory
+from quorate.cluster.node.queues.queue_messages import PartitionOffsets, Question, Reply, StoreHistory, Why
 from quorate.cluster.node.queues.unfinished_pages import WAITING, FirstTasks, Query, parse_offsets
 from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.views import UnfinishedView
@@ -35,12 +36,16 @@ class LocalTasks:
     A node answers for its workers too.
     """
 
-    def __init__(self, sites: Sites) -> None:
+    def __init__(self, sites: Sites, history: TaskHistory) -> None:
+        self._history = history
         self._sites = sites
         self._flow = sites.flow
 
-    def reply(self, query: Query | Why) -> Reply:
+    def reply(self, query: Question) -> Reply:
         """Return this node's part of the answer. An empty `query.handler` matches every handler."""
+        if isinstance(query, StoreHistory):
+            self._history.flush()
+            return Reply()
         if isinstance(query, Why):
             return Reply(reasons=self._sites.reasons(*query))
         if query.state == WAITING:

@@ -16,7 +16,15 @@ from collections.abc import Callable
 
 from quorate.cluster.clocks import next_item
 from quorate.cluster.node.flow.node_state import NodeContext
-from quorate.cluster.node.queues.queue_messages import MAGIC, Reply, Why, decode_message, encode_message
+from quorate.cluster.node.queues.queue_messages import (
+    MAGIC,
+    Question,
+    Reply,
+    StoreHistory,
+    Why,
+    decode_message,
+    encode_message,
+)
 from quorate.cluster.node.queues.unfinished_pages import Query
 from quorate.cluster.watched_thread import OnDemandThread
 from quorate.consensus import ConsensusError
@@ -29,11 +37,11 @@ REPLY_WAIT_S_MAX = 2.0
 class PeerQueries:
     """Sends and answers queries. Thread-safe. `answer` builds this node's reply."""
 
-    def __init__(self, context: NodeContext, answer: Callable[[Query | Why], Reply]) -> None:
+    def __init__(self, context: NodeContext, answer: Callable[[Question], Reply]) -> None:
         self._address = context.settings.listen
         self._ledger = context.ledger
         self._answer = answer
-        self._queries: queue.SimpleQueue[tuple[str, int, Query | Why]] = queue.SimpleQueue()
+        self._queries: queue.SimpleQueue[tuple[str, int, Question]] = queue.SimpleQueue()
         self._replies: dict[int, queue.SimpleQueue[tuple[str, Reply]]] = {}  # by the number of each open query
         self._thread = OnDemandThread("queue-queries", self._answer_all, context.failed)
         self.stop = self._thread.stop
@@ -50,7 +58,7 @@ class PeerQueries:
 
         self._ledger.on_message = receive
 
-    def ask(self, query: Query | Why, timeout_s: float) -> dict[str, Reply]:
+    def ask(self, query: Question, timeout_s: float) -> dict[str, Reply]:
         """Return the replies by peer address, including this node's. Nodes that do not reply in time are omitted."""
         deadline = time.monotonic() + min(timeout_s, REPLY_WAIT_S_MAX)
         number, peers = secrets.randbits(60), self._ledger.linked() - {self._address}
@@ -72,7 +80,7 @@ class PeerQueries:
         match decode_message(data):
             case number, Reply() as reply if (inbox := self._replies.get(number)) is not None:
                 inbox.put((peer, reply))
-            case number, (Query() | Why()) as query if self._queries.qsize() < QUERIES_MAX:
+            case number, (Query() | Why() | StoreHistory()) as query if self._queries.qsize() < QUERIES_MAX:
                 self._queries.put((peer, number, query))
                 self._thread.start()
 

@@ -42,8 +42,15 @@ class Why(NamedTuple):
     key: int
 
 
+class StoreHistory(NamedTuple):
+    """Asks a node to store its latest runs in the history before it replies."""
+
+
+Question = Query | Why | StoreHistory
+
+
 class Reply(NamedTuple):
-    """One node's answer to a `Query` or a `Why`.
+    """One node's answer to a `Question`.
 
     Attributes:
         owned: The numbers of the partitions that the node owns and has indexed.
@@ -62,7 +69,7 @@ class Reply(NamedTuple):
     reasons: Sequence[Reason] = ()
 
 
-def encode_message(number: int, message: Query | Why | Reply) -> bytes:
+def encode_message(number: int, message: Question | Reply) -> bytes:
     """Encode a message. A reply has the `number` of its query."""
     if not isinstance(message, Reply):
         return MAGIC + bytes(msgpack.packb([type(message).__name__, number, *message]))
@@ -71,7 +78,7 @@ def encode_message(number: int, message: Query | Why | Reply) -> bytes:
     return MAGIC + bytes(msgpack.packb(["Reply", number, owned, parts, keys, *rows]))
 
 
-def decode_message(data: bytes) -> tuple[int, Query | Why | Reply] | None:
+def decode_message(data: bytes) -> tuple[int, Question | Reply] | None:
     """Return the number and the message, or None if it is damaged. Fields that later versions add are ignored."""
     try:
         match msgpack.unpackb(data[len(MAGIC) :]):
@@ -80,6 +87,8 @@ def decode_message(data: bytes) -> tuple[int, Query | Why | Reply] | None:
                 return number, Query.of(state, handler, "", args, cursor, limit)._replace(tenant=tenant)
             case ["Why", int(number), queue, int(key), *_]:
                 return number, Why(decode_queue(queue), key)
+            case ["StoreHistory", int(number), *_]:
+                return number, StoreHistory()
             case ["Reply", int(number), list(owned), list(parts), list(keys), list(tasks), stop, *more]:
                 return number, Reply(
                     owned,
@@ -97,7 +106,8 @@ def decode_message(data: bytes) -> tuple[int, Query | Why | Reply] | None:
 def _view(row: list[Any]) -> UnfinishedView:
     values = _by_name(UnfinishedView, row)
     if values.get("description") is not None:
-        values["description"] = TaskDescription(**_by_name(TaskDescription, values["description"]))
+        description = _by_name(TaskDescription, values["description"])
+        values["description"] = TaskDescription(**description | {"tags": tuple(description.get("tags", ()))})
     return UnfinishedView(**values)
 
 

@@ -14,8 +14,10 @@ from quorate.cluster.node.members.handler_directory import HandlerDirectory
 from quorate.cluster.node.permits.needs import refuse_cost
 from quorate.cluster.node.submitting.call_check import call_refusal, module_mismatch_warning, rebuilds_models
 from quorate.cluster.node.submitting.fingerprints import Fingerprint
+from quorate.cluster.values.argument_text import hidden_by
 from quorate.cluster.values.dependencies import RunIf
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.formats.envelope import HIDDEN
 from quorate.cluster.values.guarantees import guarantee_options
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.option_names import ambiguous_option_refusal
@@ -100,16 +102,21 @@ class KnownHandlers:
         unsure: Sequence[str] = (),
         *,
         awaits_handler: bool = False,
-    ) -> Mapping[str, str] | Submitted:
-        """Return the envelope options for the guarantee, or refuse what all tasks with these values have in common."""
+    ) -> Mapping[str, object] | Submitted:
+        """Return the envelope options that the handler needs, or refuse what all tasks with these values have in common."""
         if refused := self.refuse_names(handler, priority, awaits_handler=awaits_handler):
             return refused
         if reason := call_refusal(handler, self.versions(handler), call, unsure):
             return Submitted(key=0, error=reason, code="invalid")
         try:
-            return guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
+            options = guarantee_options(self._handlers.get(handler), self._guarantee, guarantee)
         except Refused as error:
             return Submitted(key=0, error=str(error), code="invalid")
+        return {**options, HIDDEN: sorted(hidden)} if (hidden := self.hidden(handler)) else options
+
+    def hidden(self, handler: str) -> frozenset[str]:
+        """Return the arguments that any version of the handler hides."""
+        return hidden_by(self._handlers.get(handler)).union(self._directory().hidden.get(handler, ()))
 
     def check(self, handler: str, call: CallShape | None, priority: str, guarantee: str) -> None:
         """Validate a task that a schedule will submit later. Raises `Refused`."""

@@ -40,7 +40,7 @@ class Route(NamedTuple):
     topic: str
     header: bytes  # for tasks without options that affect the queue
     queue: QueueId
-    options: Mapping[str, str]  # the envelope options that express the tasks' delivery guarantee
+    options: Mapping[str, object]  # the envelope options for the tasks' delivery guarantee and hidden arguments
 
 
 class Routes:

@@ -18,6 +18,7 @@ from dataclasses import replace
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.node.dead_letters.dead_search import attempt_views
+from quorate.cluster.node.descriptions import describe
 from quorate.cluster.node.limits.changes import ledger_errors
 from quorate.cluster.node.retries.retry_record import history_of
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
@@ -211,4 +212,5 @@ def _with_task(view: DoubtView, envelope: Envelope | None) -> DoubtView:
         arguments=envelope.arguments,
         submitted_ms=envelope.submitted_ms,
         attempts=attempt_views(history_of(envelope)),
+        description=describe(envelope, None),
     )

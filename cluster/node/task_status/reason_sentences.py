@@ -62,6 +62,7 @@ class TaskFacts:
         dependencies: The states of all tasks that it runs after.
         dependents: The tasks that wait for it.
         deletions: The unfinished records that Kafka is known to have deleted since its key was issued.
+        retried_as: The key of the task that retries a dead one, or 0.
     """
 
     status: TaskStatus
@@ -88,6 +89,7 @@ class TaskFacts:
     dependencies: DependenciesView | None = None
     dependents: DependentsView | None = None
     deletions: Sequence[Deletion] = ()
+    retried_as: int = 0
 
     @property
     def handler(self) -> str:
@@ -124,6 +126,7 @@ def explain_view(facts: TaskFacts, utc_offset_s: int) -> ExplainView:
         description=facts.description,
         dependencies=facts.dependencies,
         dependents=facts.dependents,
+        retried_as=facts.retried_as,
     )
 
 
@@ -302,6 +305,9 @@ class _Explainer:
         status = self._facts.status
         died = self._last_run_text(RunState.DEAD, RunState.ABANDONED)
         yield "dead", f"the task failed permanently{died}: {_first_line(status.error)}"
+        if new_key := self._facts.retried_as:
+            yield "retried", f"an operator has retried it as task {new_key}: see `quorate explain {new_key}`"
+            return
         dependencies = self._facts.dependencies
         flag = " --with-dependencies" if dependencies is not None and dependencies.dead else ""
         yield (

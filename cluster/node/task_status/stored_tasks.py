@@ -13,7 +13,10 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
+from confluent_kafka import OFFSET_BEGINNING
+
 from quorate.cluster.clocks import seconds_left
+from quorate.cluster.kafka.queries.lag import offsets_at
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.search import search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, Step
@@ -23,6 +26,7 @@ from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, encode_key
 from quorate.cluster.values.formats.log_record import decode_logged, is_checkpoint
 from quorate.cluster.values.log.queues import QueueId
+from quorate.cluster.values.log.records import Span
 
 
 class StoredTask(NamedTuple):
@@ -40,28 +44,37 @@ class StoredTasks:
         self._prefix = prefix
         self._read_lock = threading.Lock()
 
-    def find(self, wanted: Mapping[int, int], timeout_s: float) -> tuple[dict[int, StoredTask], bool]:
+    def find(
+        self, wanted: Mapping[int, int], timeout_s: float, *, with_committed: bool = False
+    ) -> tuple[dict[int, StoredTask], bool]:
         """Return the records found by key, and whether the search finished in time. Raises `Unavailable`.
 
         Args:
             wanted: Maps each key to the task's number of failed attempts. Every retry is a new record, which stores
                 that number in `Envelope.after`. If the wanted record is not found, an earlier one may be returned.
             timeout_s: The time limit, which is capped at `SEARCH_MAX_S`.
+            with_committed: Then also search the committed records that Kafka still has.
         """
         deadline = search_deadline(timeout_s)
         found: dict[int, StoredTask] = {}
         if not wanted or not self._read_lock.acquire(timeout=max(0.0, deadline - time.monotonic())):
             return found, not wanted
         try:
-            return found, self._search(wanted, found, deadline)
+            return found, self._search(wanted, found, deadline, with_committed)
         finally:
             self._read_lock.release()
 
-    def _search(self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float) -> bool:
+    def _search(
+        self, wanted: Mapping[int, int], found: dict[int, StoredTask], deadline: float, with_committed: bool
+    ) -> bool:
         """Add the records to `found`, and return whether the search finished before the deadline."""
         missing = {encode_key(key): key for key in wanted}
         with OpenRecords.of_cluster(self._kafka, self._prefix, seconds_left(deadline)) as stored:
-            cursor = _likeliest_first(stored.spans, missing)
+            steps = _likeliest_first(stored.spans, missing)
+            if with_committed:
+                starts = offsets_at(stored.search.consumer, list(steps[0]), OFFSET_BEGINNING, seconds_left(deadline))
+                steps.insert(1, {one: Span(starts[one], span.first) for one, span in steps[0].items()})
+            cursor = Cursor(*steps)
             for _, messages, _ in stored.search.batches(cursor, deadline, is_strict=True):
                 for message in messages:
                     key = missing.get(message.key() or b"")
@@ -74,14 +87,14 @@ class StoredTasks:
         return cursor.is_finished
 
 
-def _likeliest_first(spans: Step, keys: Collection[bytes]) -> Cursor:
-    """Return a cursor that starts with the partition of each key in each topic."""
+def _likeliest_first(spans: Step, keys: Collection[bytes]) -> list[Step]:
+    """Return two steps that start with the partition of each key in each topic."""
     expected = {
         (topic, partition_of(key, key_group_size(topic), count))
         for topic, count in Counter(topic for topic, _ in spans).items()
         for key in keys
     }
-    return Cursor(*({one: spans[one] for one in part} for part in (spans.keys() & expected, spans.keys() - expected)))
+    return [{one: spans[one] for one in part} for part in (spans.keys() & expected, spans.keys() - expected)]
 
 
 def _decode(value: bytes) -> StoredTask | None:

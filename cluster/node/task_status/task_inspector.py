@@ -28,6 +28,7 @@ from dataclasses import replace
 
 from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.node.delays.delay_lookup import DelayLookup
+from quorate.cluster.node.dependencies.links import linked_key
 from quorate.cluster.node.dependencies.reports import awaited_by, dependencies_view
 from quorate.cluster.node.descriptions import describe, describe_dead, describe_finished
 from quorate.cluster.node.flow.node_state import NodeContext
@@ -120,8 +121,10 @@ class TaskInspector:
             with suppress(RecordError):
                 envelope = decode_envelope(dead.value)
                 facts = replace(facts, description=describe_dead(envelope, dead))
-        if runs and facts.description is None:
-            facts = replace(facts, description=describe_finished(runs[-1]))
+        if status.state is TaskState.DEAD:
+            facts = replace(facts, retried_as=linked_key(key, self._context.ledger))
+        if facts.description is None:
+            facts = replace(facts, description=describe_finished(runs))
         facts = self._with_rules(replace(facts, runs=runs, deletions=self._deletions(key)))
         if envelope is not None:
             facts = replace(facts, dependencies=dependencies_view(envelope, self._context.ledger, self._count))
@@ -159,7 +162,7 @@ class TaskInspector:
             while (finished := tuple(missing(*IN_HISTORY))) and time.monotonic() < deadline:
                 chosen = TaskFilter(keys=finished)
                 page = self._history.page(chosen, cursor=cursor, limit=len(finished), timeout_s=seconds_left(deadline))
-                found |= {run.key: one for run in page.runs if (one := describe_finished(run))}
+                found |= {run.key: one for run in page.runs if (one := describe_finished([run]))}
                 if not (cursor := page.cursor):
                     break
         return [replace(one, description=found.get(one.key)) for one in statuses]

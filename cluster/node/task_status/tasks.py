@@ -183,6 +183,11 @@ class NodeTasks:
         text = self._reports.output(key)
         return None if text is None else OutputView(key=key, node=self._context.settings.name, text=text)
 
+    def unfinished_states(self) -> Callable[[int], TaskState]:
+        """Return a function for one request that gives an unfinished task's state, without looking for its due time."""
+        cache = _RequestCache(self._context)
+        return lambda key: self._unfinished_status(key, cache).state
+
     def _unfinished_status(self, key: int, cache: _RequestCache) -> TaskStatus:
         status = self._unclaimed_status(key, cache)
         claim = self._context.ledger.claim_of(key)

@@ -36,6 +36,7 @@ from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals
+from quorate.cluster.values.argument_text import hidden_by
 from quorate.cluster.values.formats.owner_record import LedgerLoss
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import Timings
@@ -117,7 +118,9 @@ class ConnectedWorker:
         self._beats: deque[tuple[int, float]] = deque(maxlen=1)
         self.load = WorkerLoad(self.handlers, host.totals)
         self.inbox = WorkerInbox(host.inbox.wake)
-        self.history = HistoryBuffer(is_enabled=node.settings.history_mb > 0)
+        self.history = HistoryBuffer(
+            lambda name: hidden_by(self.handlers.get(name)), is_enabled=node.settings.history_mb > 0
+        )
         self.executor = ExecutorProxy(
             self.handlers, self.registration, hello.revision, connection, self.inbox, host.reports
         )

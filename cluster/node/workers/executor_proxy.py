@@ -15,7 +15,7 @@ from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Future
 from itertools import count
-from typing import Protocol
+from typing import Protocol, cast
 
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.flow.adoption import Ticket, seal_ticket
@@ -176,6 +176,8 @@ class ExecutorProxy:
                     tasks[index]._replace(arguments=b""),
                     (start, start + len(arguments)),
                 )
+        if not self._revision:  # a worker of 0.7 refuses the last field, `tags`
+            tasks = [cast(Task, task[:-1]) for task in tasks]
         return protocol.Run(tasks, tickets, monotonic_s, wall_ms, arguments_at)
 
     @property

@@ -61,6 +61,9 @@ DEPENDENCIES = "dependencies"  # the options `after` and `run_if` of the submit 
 DOOMED = "doomed"  # why the task must be dead-lettered without a run
 TRACE = "trace"  # the `traceparent` of the span that submitted it
 ALIAS = "alias"  # the application's own ID for the task
+TAGS = "tags"
+PARENT = "parent"  # the key of the task whose handler submitted this one
+HIDDEN = "hidden"  # its handler's hidden arguments at the submit (`values/argument_text.py`)
 METADATA = "metadata"  # opaque bytes for libraries such as `quorate.django_tasks`
 # The time zone names of the datetimes in the arguments. In memory they are a prefix of `arguments`, which older nodes
 # cannot read. Encoding moves them into this option and decoding moves them back, so an `Envelope` never has it.
@@ -140,6 +143,28 @@ def tenant_id_of(options: Mapping[str, Any]) -> str:
 def alias_of(options: Mapping[str, Any]) -> str:
     found = options.get(ALIAS, "")
     return found if type(found) is str and len(found) <= ALIAS_CHARACTERS_MAX else ""
+
+
+def tags_of(options: Mapping[str, Any]) -> tuple[str, ...]:
+    return _texts(options[TAGS]) if TAGS in options else ()
+
+
+def hidden_of(options: Mapping[str, Any]) -> tuple[str, ...]:
+    return _texts(options[HIDDEN]) if HIDDEN in options else ()
+
+
+def _texts(found: object) -> tuple[str, ...]:
+    return tuple(each for each in found if type(each) is str) if isinstance(found, list | tuple) else ()
+
+
+def parent_of(options: Mapping[str, Any]) -> int:
+    found = options.get(PARENT, 0)
+    return found if type(found) is int and 0 < found <= KEY_MAX else 0
+
+
+def retry_of(options: Mapping[str, Any]) -> int:
+    """Return the key of the dead task that this task retries, or 0."""
+    return next(iter(retried_keys_of(options)), 0) if RETRY_OF in options else 0
 
 
 def retried_keys_of(options: Mapping[str, Any]) -> tuple[int, ...]:

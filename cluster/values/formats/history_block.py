@@ -3,22 +3,25 @@
 Layout: two magic bytes, a version byte, then msgpack `[index, columns]`. The *index* has the node, the numbers of
 recorded and omitted runs, the ranges of times and keys, the handlers and the states. A search can therefore skip most
 blocks without decompressing them. The *columns* are zlib-compressed msgpack, one per field. Keys and times are
-delta-encoded, and a constant column is stored as one number, so a successful run takes a few bytes. If a run has
-a tenant, that column follows as a second zlib stream, which nodes before 0.5 ignore.
+delta-encoded, and a constant column is stored as one number, so a successful run takes a few bytes. Two further zlib
+streams may follow, which older nodes ignore: the tenants (from 0.5 on), and the *details* from `arguments_text` to
+`retry_of` (from 0.8 on). A column of the details is nil if no run has that field.
 """
 
 from __future__ import annotations
 
 import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
-from itertools import accumulate
-from operator import sub
-from typing import NamedTuple
+from functools import reduce
+from itertools import accumulate, repeat
+from operator import iadd, sub
+from typing import Any, NamedTuple, overload
 
 import msgpack
-from msgspec.msgpack import Decoder
+from msgspec.msgpack import Decoder, encode
 
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.unpacking import decode_record
@@ -27,12 +30,16 @@ MAGIC = b"QH"
 VERSION = 1
 HEAD = MAGIC + bytes([VERSION])
 ERROR_BYTES_MAX = 500
-RUNS_MAX = 20_000  # per block
+RUNS_MAX = 5000  # per block
 BLOCK_BYTES_MAX = 900_000  # below the broker's default message size limit
 WAIT_MS_MIN = -(2**40)  # clock skew can make the time from submit to end negative, but never this much
 COLUMNS_BYTES_MAX = 64 * 1024 * 1024  # decompressed; no node writes more
 _Index = tuple[str, int, int, int, int, int, int, tuple[str, ...], tuple[str, ...]]  # the fields of `HistoryBlock`
 _BLOCK = Decoder(tuple[_Index, bytes])
+_DETAILS = Decoder(
+    tuple[list[str] | None, list[str] | None, list[tuple[str, ...]] | None, list[int] | None, list[int] | None]
+)
+_NO_DETAILS = ("", "", (), 0, 0)
 LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
 
@@ -53,7 +60,7 @@ class EndedRun(NamedTuple):
 
     `key` is the task's ID, and `kind` an optional category of its handler's work. `state` is a `RunState`, or a value
     from a newer version. `run_ms` is the run's duration, or 0 if it took less than a millisecond or was not measured.
-    `again_ms` is when the retry is due.
+    `again_ms` is when the retry is due. The last fields are those of `TaskDescription`.
     """
 
     key: int
@@ -67,11 +74,42 @@ class EndedRun(NamedTuple):
     error: str = ""
     again_ms: int = 0
     tenant: str = ""
+    arguments_text: str = ""
+    alias: str = ""
+    tags: tuple[str, ...] = ()
+    parent: int = 0
+    retry_of: int = 0
+
+
+class RunColumns(Sequence[EndedRun]):
+    """Runs as one list per field of `EndedRun`, which is how they are encoded. No object is built for each run."""
+
+    def __init__(self, columns: Iterable[Sequence[Any]]) -> None:
+        self.columns = tuple(columns)
+
+    @classmethod
+    def of(cls, runs: Sequence[EndedRun]) -> RunColumns:
+        return runs if isinstance(runs, RunColumns) else cls(zip(*runs, strict=True))
+
+    @classmethod
+    def joined(cls, parts: Iterable[RunColumns]) -> RunColumns:
+        return cls(reduce(iadd, pieces, []) for pieces in zip(*(part.columns for part in parts), strict=True))
+
+    def __len__(self) -> int:
+        return len(self.columns[0]) if self.columns else 0
+
+    @overload
+    def __getitem__(self, index: int) -> EndedRun: ...
+    @overload
+    def __getitem__(self, index: slice) -> RunColumns: ...
+    def __getitem__(self, index: int | slice) -> EndedRun | RunColumns:
+        fields = [column[index] for column in self.columns or [()]]
+        return RunColumns(fields) if isinstance(index, slice) else EndedRun._make(fields)
 
 
 @dataclass(frozen=True, slots=True)
 class HistoryBlock:
-    """A block's index and compressed `columns`. `left_out` counts successful runs that were not recorded."""
+    """A block's index and compressed `columns`. `left_out` counts the runs that were not recorded."""
 
     node: str
     count: int
@@ -86,12 +124,19 @@ class HistoryBlock:
 
     def runs(self) -> list[EndedRun]:
         """Decode the runs, in the order in which they ended. Raises `RecordError`."""
+        first, *more = self._streams()
         try:
-            inflater = zlib.decompressobj()
             keys, handlers, kind_names, kinds, states, attempts, waits, ended, run_ms, errors, again = msgpack.unpackb(
-                inflater.decompress(self.columns, COLUMNS_BYTES_MAX), strict_map_key=False
+                first, strict_map_key=False
             )
+            tenant_names, tenants = msgpack.unpackb(more[0]) if more else ([""], 0)
+            details = _DETAILS.decode(more[1]) if len(more) > 1 else [None] * len(_NO_DETAILS)
             ended_ms = list(accumulate(ended))
+            error_column, again_column = [""] * len(ended_ms), [0] * len(ended_ms)
+            for at, error in errors.items():
+                error_column[at] = str(error)
+            for at, wait_ms in again.items():
+                again_column[at] = ended_ms[at] + wait_ms
             # The columns are in the order of `EndedRun`. Handlers, kinds and states are stored as indexes of names.
             rows = zip(
                 accumulate(keys),
@@ -99,26 +144,45 @@ class HistoryBlock:
                 map(kind_names.__getitem__, self._column(kinds)),
                 map(self.states.__getitem__, self._column(states)),
                 self._column(attempts),
-                (end - waited for end, waited in zip(ended_ms, waits, strict=True)),  # submitted_ms
+                map(sub, ended_ms, waits),  # submitted_ms
                 ended_ms,
                 self._column(run_ms),
+                error_column,
+                again_column,
+                map(list(map(str, tenant_names)).__getitem__, self._column(tenants)),
+                *(column or [empty] * len(ended_ms) for column, empty in zip(details, _NO_DETAILS, strict=True)),
                 strict=True,
             )
-            runs = [EndedRun(*row) for row in rows]
-            for at, error in errors.items():
-                runs[at] = runs[at]._replace(error=str(error))
-            for at, wait_ms in again.items():
-                runs[at] = runs[at]._replace(again_ms=runs[at].ended_ms + wait_ms)
-            if inflater.unused_data:
-                names, tenants = msgpack.unpackb(
-                    zlib.decompressobj().decompress(inflater.unused_data, COLUMNS_BYTES_MAX)
-                )
-                runs = [
-                    run._replace(tenant=str(names[at])) for run, at in zip(runs, self._column(tenants), strict=True)
-                ]
-        except Exception as error:  # zlib and msgpack raise several unrelated classes for broken bytes
+            return list(map(tuple.__new__, repeat(EndedRun), rows))
+        except Exception as error:  # msgpack raises several unrelated classes for broken bytes
             raise RecordError(f"a record of the history is damaged: {type(error).__name__}") from error
-        return runs
+
+    def mentions(self, texts: Sequence[str], key: int = 0) -> bool:
+        """Return whether the columns may have all these texts, in any case, and `key` among the details.
+
+        Raises `RecordError`.
+        """
+        if not texts and not key:
+            return True
+        data = b"".join([*self._streams(), "\n".join(self.handlers).encode()])
+        if key and msgpack.packb(key) not in data:
+            return False
+        if all(map(str.isascii, texts)):
+            lowered = data.lower()
+            return all(text.lower().encode() in lowered for text in texts)
+        folded = data.decode(errors="replace").casefold()
+        return all(text.casefold() in folded for text in texts)
+
+    def _streams(self) -> list[bytes]:
+        streams, rest = list[bytes](), self.columns
+        while not streams or (rest and len(streams) < 3):
+            inflater = zlib.decompressobj()
+            with suppress(zlib.error):
+                streams.append(inflater.decompress(rest, COLUMNS_BYTES_MAX))
+            if not inflater.eof:
+                raise RecordError("a record of the history is damaged: it cannot be decompressed")
+            rest = inflater.unused_data
+        return streams
 
     def _column(self, column: int | list[int]) -> list[int]:
         """Expand a constant column, which is stored as one number."""
@@ -127,22 +191,20 @@ class HistoryBlock:
 
 def encode_blocks(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> Iterator[bytes]:
     """Encode runs in as many blocks as the size limits require, or none if there are no runs."""
-    if not runs:
-        return
-    if len(runs) <= RUNS_MAX and (
-        len(block := encode_block(node, runs, left_out)) <= BLOCK_BYTES_MAX or len(runs) == 1
-    ):
-        yield block
-        return
-    half = len(runs) // 2
-    yield from encode_blocks(node, runs[:half])
-    yield from encode_blocks(node, runs[half:], left_out)
+    for start in range(0, len(runs), RUNS_MAX):
+        part, its_left_out = runs[start : start + RUNS_MAX], 0 if start else left_out
+        if len(block := encode_block(node, part, its_left_out)) <= BLOCK_BYTES_MAX or len(part) == 1:
+            yield block
+        else:
+            yield from encode_blocks(node, part[: len(part) // 2])
+            yield from encode_blocks(node, part[len(part) // 2 :], its_left_out)
 
 
 def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> bytes:
     """Encode one block. `runs` must not be empty."""
-    keys, handlers, kinds, states, attempts, submitted, ended, run_ms, errors, again, tenants = zip(*runs, strict=True)
-    handler_names, kind_names, state_names = (tuple(dict.fromkeys(names)) for names in (handlers, kinds, states))
+    keys, handlers, kinds, states, attempts, submitted, ended, run_ms, *rest = RunColumns.of(runs).columns
+    errors, again, tenants, *details = rest
+    handler_names, kind_names, state_names = map(_distinct, (handlers, kinds, states))
     waits = list(map(sub, ended, submitted))  # the submit time is stored as its distance from the end
     if min(waits) < WAIT_MS_MIN:  # an implausible submit time, from a task record that another program wrote
         waits = [max(0, wait) for wait in waits]
@@ -160,10 +222,14 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
         {at: error for at, error in enumerate(errors) if error} if any(errors) else {},
         {at: again_ms - ended[at] for at, again_ms in enumerate(again) if again_ms} if any(again) else {},
     )
-    index = (node, len(runs), left_out, min(ended), max(ended), min(keys), max(keys), handler_names, state_names)
-    compressed = zlib.compress(msgpack.packb(columns), LEVEL)
-    if any(tenant_names := tuple(dict.fromkeys(tenants))):
+    times, by_key = set(ended), sorted(keys)  # nearly in order, so this is faster than `min` and `max`
+    index = (node, len(runs), left_out, min(times), max(times), by_key[0], by_key[-1], handler_names, state_names)
+    compressed = zlib.compress(encode(columns), LEVEL)
+    tenant_names, present = _distinct(tenants), [column if any(column) else None for column in details]
+    if any(tenant_names) or any(present):
         compressed += zlib.compress(msgpack.packb((tenant_names, _indexes(tenants, tenant_names))), LEVEL)
+    if any(present):
+        compressed += zlib.compress(encode(present), LEVEL)
     return HEAD + bytes(msgpack.packb((index, compressed)))
 
 
@@ -191,4 +257,12 @@ def _indexes(values: Sequence[str], names: Sequence[str]) -> int | list[int]:
 
 
 def _collapse_constant(numbers: Sequence[int]) -> int | Sequence[int]:
-    return numbers[0] if len(set(numbers)) == 1 else numbers
+    return numbers[0] if _is_constant(numbers) else numbers
+
+
+def _distinct(names: Sequence[str]) -> tuple[str, ...]:
+    return (names[0],) if _is_constant(names) else tuple(dict.fromkeys(names))
+
+
+def _is_constant(values: Sequence[object]) -> bool:
+    return values[0] == values[-1] and values.count(values[0]) == len(values)

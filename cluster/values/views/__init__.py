@@ -46,6 +46,7 @@ from quorate.cluster.values.views.nodes import (
     ProblemView,
 )
 from quorate.cluster.values.views.queues import QueuesView, QueueView, RunNowView, UnfinishedPage, UnfinishedView
+from quorate.cluster.values.views.search import FoundTask, SearchPage, TaskQuery
 from quorate.cluster.values.views.workers import WorkerState, WorkerView
 
 __all__ = [
@@ -63,6 +64,7 @@ __all__ = [
     "DoubtsPage",
     "DrainState",
     "ExplainView",
+    "FoundTask",
     "HandlerRunsView",
     "HandlersView",
     "HistoryPage",
@@ -91,10 +93,12 @@ __all__ = [
     "RunsView",
     "ScheduleView",
     "SchedulesPage",
+    "SearchPage",
     "SettledPage",
     "SettledView",
     "SourceView",
     "TaskFilter",
+    "TaskQuery",
     "TenantUseView",
     "UnfinishedPage",
     "UnfinishedView",

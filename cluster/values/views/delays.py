@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from quorate.cluster.values.schedule import Schedule
+from quorate.cluster.values.task import TaskDescription
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,6 +21,7 @@ class DelayedView:
         after: The number of its last failed attempt, or 0.
         error: The error of that attempt, or empty.
         has_dependencies: Whether it runs after other tasks.
+        description: Its tenant, options and arguments.
     """
 
     key: int
@@ -30,6 +32,7 @@ class DelayedView:
     after: int
     error: str
     has_dependencies: bool = False
+    description: TaskDescription | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

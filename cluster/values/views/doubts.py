@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views.dead import AttemptView
 
 
@@ -11,8 +12,8 @@ from quorate.cluster.values.views.dead import AttemptView
 class DoubtView:
     """A task in doubt: its check could not determine whether its effect happened.
 
-    `handler`, `kind`, `arguments`, `submitted_ms` and `attempts` are set only by `Client.doubts(with_tasks=True)`, and
-    only if the task's record is found in Kafka in time.
+    `handler`, `kind`, `arguments`, `submitted_ms`, `attempts` and `description` are set only by
+    `Client.doubts(with_tasks=True)`, and only if the task's record is found in Kafka in time.
 
     Attributes:
         key: The task's key.
@@ -28,6 +29,7 @@ class DoubtView:
         submitted_ms: When it was submitted, in milliseconds since the Unix epoch.
         attempts: Its failed attempts.
         since_ms: Since when it has been in doubt, in milliseconds since the Unix epoch, or 0 if unknown.
+        description: Its tenant, tags and options.
     """
 
     key: int
@@ -43,6 +45,7 @@ class DoubtView:
     submitted_ms: int = 0
     attempts: tuple[AttemptView, ...] = ()
     since_ms: int = 0
+    description: TaskDescription | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -50,6 +50,11 @@ class RunView:
         error: The error message, or empty.
         again_ms: For a failed run, when the retry is due, in milliseconds since the Unix epoch.
         tenant: The task's `tenant` option.
+        arguments_text: A short description of its arguments, in which secrets are masked.
+        alias: Its `alias` option.
+        tags: Its tags, including those that it has inherited.
+        parent: The key of the task whose handler submitted it, or 0.
+        retry_of: The key of the dead task that it retries, or 0.
     """
 
     key: int
@@ -64,6 +69,11 @@ class RunView:
     error: str = ""
     again_ms: int = 0
     tenant: str = ""
+    arguments_text: str = ""
+    alias: str = ""
+    tags: tuple[str, ...] = ()
+    parent: int = 0
+    retry_of: int = 0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -76,8 +86,8 @@ class HistoryPage:
         looked: The number of history records scanned.
         total: The number of history records.
         back_to_ms: How far back the scan reached, in milliseconds since the Unix epoch.
-        left_out: The number of successful runs in the scanned part that were counted but not recorded individually,
-            because of high throughput.
+        left_out: The number of runs in the scanned part that were counted but not recorded, because
+            their node could not store them fast enough.
         is_kept: `False` if the cluster keeps no history.
     """
 
@@ -149,6 +159,7 @@ class ExplainView:
         description: Its tenant and options, or `None` if they were not found.
         dependencies: The tasks that it runs after, or `None` if it has none or its record was not found.
         dependents: The tasks that wait for it, if they were requested and it is unfinished or dead, otherwise `None`.
+        retried_as: The key of the task that retries a dead one, or 0.
     """
 
     key: int
@@ -164,3 +175,4 @@ class ExplainView:
     description: TaskDescription | None = None
     dependencies: DependenciesView | None = None
     dependents: DependentsView | None = None
+    retried_as: int = 0

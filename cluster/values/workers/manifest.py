@@ -8,16 +8,19 @@ from __future__ import annotations
 import hashlib
 import zlib
 from collections.abc import Iterable, Mapping
+from dataclasses import fields
 from typing import Any, NamedTuple
 
 import msgpack
 
 from quorate.cluster.values.workers.handler_patterns import ByHandler, queues_in
 from quorate.executor import Handler, HandlerError
+from quorate.executor.internal_api import secret_positions
 
 STORED_BYTES_MAX = 4 << 20
 UNPACKED_BYTES_MAX = 64 << 20
 DIGEST_BYTES = 16
+_PARAMETERS, _HIDDEN = map([each.name for each in fields(Handler)].index, ("parameters", "hidden"))
 
 
 class Manifest(NamedTuple):
@@ -64,6 +67,12 @@ def _by_name(handlers: Iterable[Handler]) -> Mapping[str, Handler]:
 def names_in(data: bytes) -> list[str]:
     """Return the names of the handlers in a valid manifest, much faster than `decode_manifest`."""
     return [name for name, *_ in _rows(data)]
+
+
+def hidden_in(data: bytes) -> list[tuple[str, frozenset[str]]]:
+    """Return the name and the hidden arguments of each handler that has any, as fast as `names_in`."""
+    found = ((row[0], secret_positions(row[_PARAMETERS]).union(*row[_HIDDEN : _HIDDEN + 1])) for row in _rows(data))
+    return [(name, hidden) for name, hidden in found if hidden]
 
 
 def _rows(data: bytes) -> list[Any]:

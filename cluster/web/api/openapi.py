@@ -17,8 +17,9 @@ from typing import Any, get_args, get_origin, get_type_hints
 from quorate.cluster.client.submitting.json_tasks import SECONDS, TEXTS
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP, Cancellation, NewTask, TaskStatus
-from quorate.cluster.web.api.requests import WAIT_MAX_S
-from quorate.cluster.web.api.responses import ERRORS, FAILURES, STATUS_FIELDS
+from quorate.cluster.values.views import SearchPage
+from quorate.cluster.web.api.requests import LIMIT_MAX, WAIT_MAX_S
+from quorate.cluster.web.api.responses import ERRORS, FAILURES, KEY_FIELDS, STATUS_FIELDS
 
 Json = dict[str, Any]
 
@@ -32,7 +33,7 @@ def openapi_document() -> Json:
     """Return the document. Its server URL is relative, so it also holds behind a proxy."""
     return {
         "openapi": "3.1.0",
-        "info": {"title": "Quorate HTTP API", "version": "1", "description": "Submit, inspect and cancel tasks."},
+        "info": {"title": "Quorate HTTP API", "version": "1", "description": "Submit, find, inspect and cancel tasks."},
         "servers": [{"url": "../v1"}],
         "security": [{"token": []}, {}],
         "paths": _paths(),
@@ -93,7 +94,19 @@ def _paths() -> Json:
             **_errors(*RESULT_ERRORS),
         },
     }
+    limit = {"type": "integer", "minimum": 1, "maximum": LIMIT_MAX, "default": 100}
+    search = {
+        "operationId": "searchTasks",
+        "summary": "Return one page of the tasks in any state that match a search.",
+        "parameters": [
+            _parameter("q", "query", {"type": "string"}, "The search, such as `4711 tag:job-7 since:2h`."),
+            _parameter("cursor", "query", {"type": "string"}, "The `cursor` of the previous page."),
+            _parameter("limit", "query", limit, "The maximum number of tasks."),
+        ],
+        "responses": {"200": _content("SearchPage", "The matches."), **_errors()},
+    }
     return {
+        "/search": {"get": search},
         "/tasks": {"post": submit, "get": find},
         "/tasks/{key}": {"get": status, "delete": cancel},
         "/tasks/{key}/result": {"get": result},
@@ -114,6 +127,7 @@ def _schemas() -> Json:
         "at": _value("string", help_of(NewTask, "at_ms"), format="date-time"),
         "cost": _value("integer", help_of(NewTask, "cost"), minimum=1, default=1),
         "after": _value("array", help_of(NewTask, "after"), items=key),
+        "tags": _value("array", help_of(NewTask, "tags"), items={"type": "string"}),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},
     }
     error = _object(
@@ -128,6 +142,7 @@ def _schemas() -> Json:
         "NewTask": _object(**new_task) | {"required": ["handler"], "additionalProperties": False},
         "Submitted": _object(key=key, is_new=_value("boolean", "False if the idempotency key was already taken.")),
         "Status": _object(**{name: status[name] for name in STATUS_FIELDS} | {"key": key, "due_ms": due_ms}),
+        "SearchPage": _object(**_properties(SearchPage)),
         "Result": _object(key=key, result={"description": "The return value. Types that JSON lacks are strings."}),
         "Cancellation": _object(**_properties(Cancellation) | {"key": key}),
         "Error": error | {"required": ["code", "error"]},
@@ -138,6 +153,7 @@ def _properties(kind: type) -> Json:
     """Return the schemas of a dataclass's fields, each with the description that the class's docstring has."""
     helps = dict(re.findall(r"^    (\w+): (.+(?:\n        .+)*)", inspect.getdoc(kind) or "", re.MULTILINE))
     hints = get_type_hints(kind)
+    hints |= {name: str if name == "key" else str | None for name in KEY_FIELDS if name in hints}
     return {
         name: _schema(hint) | {"description": " ".join(helps.get(name, "").split())} for name, hint in hints.items()
     }

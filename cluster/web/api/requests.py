@@ -15,6 +15,7 @@ from quorate.cluster.values.task import TASK_OPTIONS, NewTask, digest_of
 from quorate.cluster.web.lists import key_of
 
 BODY_BYTES_MAX = 2_000_000  # JSON can be about twice as long as the encoded arguments, which have their own limit
+LIMIT_MAX = 500
 WAIT_MAX_S = 30.0  # below the 60 s after which proxies commonly give up
 
 
@@ -69,6 +70,13 @@ def parse_wait_s(text: str) -> float:
     if wait_s > WAIT_MAX_S:
         raise Refused(f"wait_s is {wait_s:g}: use at most {WAIT_MAX_S:g}, and repeat the request to wait longer")
     return wait_s
+
+
+def parse_limit(text: str) -> int:
+    """Parse the query parameter `limit`."""
+    if not (re.fullmatch("[0-9]{1,3}", text) and 1 <= int(text) <= LIMIT_MAX):
+        raise Refused(f"limit is {text[:40]!r}: use 1 to {LIMIT_MAX}")
+    return int(text)
 
 
 def parse_flag(query: Mapping[str, str], name: str) -> bool:

@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from starlette.responses import Response
 
 from quorate.cluster.values.task import Cancellation, Submitted, TaskState, TaskStatus
+from quorate.cluster.values.views import SearchPage
 
 
 class ErrorCode(NamedTuple):
@@ -43,6 +44,7 @@ ERRORS = {  # by error code; includes the values of `Submitted.code`
     "unavailable": ErrorCode(503, "No node, quorum or broker responded in time; retry"),
 }
 STATUS_FIELDS = ("key", "state", "error", "traceback", "error_classes", "node", "attempt", "progress", "description")
+KEY_FIELDS = ("key", "parent", "retry_of", "retried_as")
 FAILURES = {  # the final states without a result, whose names are also error codes
     TaskState.DEAD: "failed permanently",
     TaskState.CANCELLED: "was cancelled or purged",
@@ -83,7 +85,18 @@ def submit_response(answer: Submitted) -> Response:
 def status_response(status: TaskStatus, http_status: int = 200) -> Response:
     """Return a task's status."""
     body = {name: value for name, value in asdict(status).items() if name in STATUS_FIELDS}
-    return json_response(body | {"key": str(status.key), "due_ms": status.due_ms or None}, http_status)
+    return json_response(_with_text_keys(body) | {"due_ms": status.due_ms or None}, http_status)
+
+
+def search_response(page: SearchPage) -> Response:
+    """Return one page of a search."""
+    return json_response(asdict(page) | {"tasks": [_with_text_keys(asdict(task)) for task in page.tasks]})
+
+
+def _with_text_keys(task: dict[str, Any]) -> dict[str, Any]:
+    """Write the keys of a task and its description as strings, and a link to no task as null."""
+    keys = {name: str(task[name]) if task[name] or name == "key" else None for name in KEY_FIELDS if name in task}
+    return task | keys | ({"description": _with_text_keys(task["description"])} if task.get("description") else {})
 
 
 def failure_response(status: TaskStatus) -> Response:

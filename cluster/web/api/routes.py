@@ -11,6 +11,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any
 
 from starlette.applications import Starlette
@@ -22,10 +23,11 @@ from starlette.routing import Route
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.rpc.operator_calls import needed_role
 from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, ResultGone, WaitTimeout
+from quorate.cluster.values.query_text import parse_query
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.api import responses
 from quorate.cluster.web.api.openapi import openapi_document
-from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_flag, parse_wait_s, submitted_task
+from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_flag, parse_limit, parse_wait_s, submitted_task
 from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
 from quorate.cluster.web.lists import key_of
 from quorate.cluster.web.node_calls import TIMEOUT_S, NodeCalls
@@ -55,6 +57,13 @@ async def _find(client: AsyncClient, request: Request) -> Response:
     if not (key := await client.find_unique(unique)):
         return responses.error_response("not-found", f"no task has the idempotency key {unique[:100]!r}")
     return responses.status_response(await client.status(key, describe=describe))
+
+
+async def _search(client: AsyncClient, request: Request) -> Response:
+    given = request.query_params
+    query, limit = parse_query(given.get("q", ""), datetime.now(UTC)), parse_limit(given.get("limit", "100"))
+    page = await anext(client.search(query, cursor=given.get("cursor", ""), limit=limit))
+    return responses.search_response(page)
 
 
 async def _result(client: AsyncClient, request: Request) -> Response:
@@ -94,6 +103,7 @@ class Operation:
 
 OPERATIONS: Mapping[str, Mapping[str, Operation]] = {
     "/tasks": {"POST": Operation(_submit, "Submit"), "GET": Operation(_find, "FindUnique", ("unique", "describe"))},
+    "/search": {"GET": Operation(_search, "Search", ("q", "cursor", "limit"))},
     "/tasks/{key}": {
         "GET": Operation(_status, "Status", ("describe",)),
         "DELETE": Operation(_cancel, "Cancel", ("kill", "dependents")),

@@ -35,6 +35,7 @@ from quorate.executor.running.worker_process.lazy_results import awaited, in_new
 from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results, failed_call
 from quorate.executor.running.worker_process.task_context import context_of
 from quorate.executor.running.worker_process.wrapped_call import wrapped
+from quorate.executor.values.current_task import working_for
 from quorate.executor.values.task import Outcome, Status, Task
 
 TIMER_MIN_S = 0.001  # minimum delay when a previous timer is restored, because 0 would disable it
@@ -49,7 +50,8 @@ def run_here(task: Task) -> Outcome:
         call, context = _prepare(task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
         function = _wrapped(call, [task], context)
-        value = result_bytes(call.handler, call_here(call, function, call.timeout_s, args, kwargs))
+        with working_for(task):
+            value = result_bytes(call.handler, call_here(call, function, call.timeout_s, args, kwargs))
     except FAILURES as error:
         return _failed(call, task, error)
     return Outcome(task.seq, task.key, Status.DONE, value)
@@ -64,7 +66,8 @@ async def run_in_loop(task: Task) -> Outcome:
             return await asyncio.to_thread(run_here, task)
         args, kwargs = call.arguments(task.arguments, lambda: context)
         function = partial(_wrapped(call, [task], context), *args, **kwargs)
-        value = result_bytes(call.handler, await _await_with_timeout(call, function, call.timeout_s))
+        with working_for(task):
+            value = result_bytes(call.handler, await _await_with_timeout(call, function, call.timeout_s))
     except FAILURES as error:
         return _failed(call, task, error)
     return Outcome(task.seq, task.key, Status.DONE, value)
@@ -76,7 +79,8 @@ def run_batch_here(tasks: Sequence[Task]) -> list[Outcome]:
     try:
         items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
         function = _wrapped(call, tasks, items[0].context)
-        return _batch_ended(call, tasks, call_here(call, function, call.timeout_s, [items], {}))
+        with working_for(tasks[0]):
+            return _batch_ended(call, tasks, call_here(call, function, call.timeout_s, [items], {}))
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 
@@ -89,7 +93,9 @@ async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
     try:
         items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
         function = _wrapped(call, tasks, items[0].context)
-        return _batch_ended(call, tasks, await _await_with_timeout(call, partial(function, items), call.timeout_s))
+        with working_for(tasks[0]):
+            returned = await _await_with_timeout(call, partial(function, items), call.timeout_s)
+        return _batch_ended(call, tasks, returned)
     except FAILURES as error:
         return _batch_failed(call, tasks, error)
 

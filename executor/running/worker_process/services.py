@@ -26,7 +26,8 @@ from quorate.executor.running.worker_process.reporting.result_sender import Resu
 from quorate.executor.running.worker_process.side_thread import SideThread
 from quorate.executor.running.worker_process.task_context import TaskContext
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
-from quorate.executor.running.worker_process.task_threads import CURRENT_TASK, TaskThreads
+from quorate.executor.running.worker_process.task_threads import TaskThreads
+from quorate.executor.values.current_task import CURRENT_TASK
 from quorate.executor.values.task import Task
 
 IMPORT_S = 60.0  # how long importing a submitted function may take before it counts toward the task's run time

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from quorate.executor.handlers.context import Context
 from quorate.executor.retries import Retry
@@ -28,8 +28,9 @@ def context_of(task: Task, retry: Retry | None, **callbacks: Any) -> Context:
         metadata=task.metadata,
         lost_attempts=max(0, task.attempt - 1 - task.answered),
         tenant=task.tenant,
+        tags=task.tags,
         after=unpack_keys(task.after) if task.after else (),
-        priority=Level(max(task.level, Level.HIGH)).name.lower(),
+        priority=cast(Any, Level(max(task.level, Level.HIGH)).name.lower()),
         is_last_attempt=retry is None or failures + 1 >= retry.max_attempts,
         **callbacks,
     )

@@ -14,7 +14,7 @@ from typing import Any
 
 from quorate.executor.running.worker_process.process_tree import Process, descendants, kill_trees, read_process
 from quorate.executor.running.worker_process.reporting.output import Output
-from quorate.executor.running.worker_process.task_threads import CURRENT_TASK
+from quorate.executor.values.current_task import CURRENT_TASK
 from quorate.executor.values.task import Task
 
 PRUNE_AT_MIN = 64

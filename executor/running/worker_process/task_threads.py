@@ -11,13 +11,11 @@ import functools
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextvars import ContextVar
 from typing import Any, NamedTuple
 
+from quorate.executor.values.current_task import CURRENT_TASK
 from quorate.executor.values.task import Task
 
-# The task that the current code works for.
-CURRENT_TASK: ContextVar[Task | None] = ContextVar("quorate_task", default=None)
 _INTERPRETER_POOL = "concurrent.futures.interpreter"  # it pickles its jobs, so they cannot be wrapped
 
 

@@ -1,7 +1,8 @@
 """Converts dataclasses to plain lists for msgpack, and back with a type check of each field.
 
 A list holds the field values in declaration order. Fields with `metadata=LOCAL` are omitted, and are restored to their
-defaults.
+defaults. A last field with `metadata=TRAILING` is omitted while it is empty, so that the list is the one that the
+previous release writes and reads.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from functools import cache
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 
 LOCAL = {"is_local": True}
+TRAILING = {"is_trailing": True}
 
 T = TypeVar("T")
 
@@ -24,10 +26,16 @@ def _field_types(cls: Any) -> dict[str, Any]:
     return {each.name: hints[each.name] for each in fields(cls) if not each.metadata.get("is_local")}
 
 
+@cache
+def _has_trailing(cls: Any) -> bool:
+    return any(each.metadata.get("is_trailing") for each in fields(cls))
+
+
 def to_fields(value: object) -> list[object]:
     """Return the field values of a dataclass as a plain list."""
     cls: Any = type(value)
-    return [_to_plain(getattr(value, name)) for name in _field_types(cls)]
+    values = [_to_plain(getattr(value, name)) for name in _field_types(cls)]
+    return values[:-1] if _has_trailing(cls) and not values[-1] else values
 
 
 def _to_plain(value: object) -> object:
@@ -47,6 +55,8 @@ def from_fields(cls: type[T], values: object) -> T:
     types = _field_types(untyped_cls)
     if not isinstance(values, list):
         raise TypeError(f"{values!r:.200} is not a list")
+    if _has_trailing(untyped_cls) and len(values) == len(types) - 1:
+        values = [*values, []]
     return cls(**{name: _from_plain(types[name], value) for name, value in zip(types, values, strict=True)})
 
 

@@ -286,3 +286,15 @@ def test_without_tokens_a_foreign_page_cannot_use_the_visitors_browser(tmp_path:
         page.goto(f"{node.url}/livez")  # the same script does work from the node's own origin
         assert page.evaluate(ATTEMPTS, [f"{node.url}/api/v1", task, str(key)])[0]
         assert node.client.status(key).state is TaskState.CANCELLED
+
+
+def test_a_search_finds_tagged_tasks_page_by_page(api: Api) -> None:
+    keys = {api.submit(LATER | {"args": [2, 4711], "tags": ["over http"]}) for _ in range(3)}
+    tasks, query = [], {"q": '4711 tag:"over http"', "limit": 2}
+    while query.get("cursor") != "":
+        _, page = api.call("GET", "/search", params=query)
+        tasks, query["cursor"] = tasks + page["tasks"], page["cursor"]
+    assert {task["key"] for task in tasks} == keys
+    assert {(task["state"], task["description"]["arguments_text"]) for task in tasks} == {("delayed", "2, 4711")}
+    assert [api.code("GET", f"/search?{text}") for text in ("q=state:x", "limit=0", "cursor=x")] == ["invalid"] * 3
+    assert api.code("POST", "/tasks", json=ADD | {"tags": "one"}) == "invalid"

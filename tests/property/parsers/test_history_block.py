@@ -34,6 +34,12 @@ RUNS = st.lists(
         run_ms=NUMBERS,
         error=WORDS,
         again_ms=NUMBERS,
+        tenant=WORDS,
+        arguments_text=WORDS,
+        alias=WORDS,
+        tags=st.lists(WORDS, max_size=2).map(tuple),
+        parent=NUMBERS,
+        retry_of=NUMBERS,
     ),
     min_size=1,
     max_size=30,
@@ -44,6 +50,16 @@ STORED = bytes.fromhex(
     "5148019299a26e310203cf000001a3185c5000cf000001a3185c5064070891a46d61696c92a4646f6e65a66661696c6564c43d78019b3d899d9161d28285d993"
     "1818418891699246eea4f30c0c8c8b256202185226f1303432aef60f762d2aca2fb252c8cb6f643c2bac0200ca4910b7"
 )
+
+
+@given(RUNS)
+def test_a_block_mentions_each_text_and_parent_of_its_runs(runs: list[EndedRun]) -> None:
+    block = decode_block(encode_block("n1", runs))
+    for run in runs:
+        texts = (run.handler, run.tenant, run.error, run.arguments_text, run.alias, *run.tags)
+        assert block.mentions(texts, run.parent)
+        assert all(block.mentions([text.lower()]) for text in texts)
+    assert not block.mentions(["a text that no run has"])
 
 
 def test_what_the_first_version_wrote_is_read() -> None:

@@ -12,6 +12,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/values/histogram.py",
         "executor/values/key_sequence.py",
         "executor/running/system/loopback.py",
+        "executor/values/secret_names.py",
         "executor/values/traces.py",
     ),
     (
@@ -26,7 +27,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/values/text/text_files.py",
         "executor/running/waiting.py",
     ),
-    ("executor/values/encoding/time_zones.py",),
+    ("executor/values/current_task.py", "executor/values/encoding/time_zones.py"),
     ("executor/values/encoding/set_order.py",),
     ("executor/values/encoding/plain_values.py",),
     ("executor/values/stats.py", "executor/values/typed_values/"),

@@ -41,8 +41,8 @@ from quorate.executor.running.worker_process.reporting.batch_outcomes import bat
 from quorate.executor.running.worker_process.reporting.meter import Meter
 from quorate.executor.running.worker_process.reporting.result_sender import ABANDON_S, FLUSH_BYTES
 from quorate.executor.running.worker_process.services import WorkerServices, variables_for
-from quorate.executor.running.worker_process.task_threads import CURRENT_TASK
 from quorate.executor.running.worker_process.wrapped_call import wrapped
+from quorate.executor.values.current_task import CURRENT_TASK
 from quorate.executor.values.encoding.payload import NO_ARGUMENTS
 from quorate.executor.values.task import Sample, Task
 

@@ -23,7 +23,18 @@ from quorate.outbox import Outbox
 DEFINED: dict[str, Any] = {one.name: one.default for one in TASK_OPTIONS}
 OF_CALLERS = {"at" if name == "at_ms" else name for name in DEFINED} | {"unique_scope"}
 OF_ONE_TASK = {"unique", "unique_for_s"}
-UNSCHEDULED = {"unique_scope", "tenant", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias"}
+UNSCHEDULED = {
+    "unique_scope",
+    "tenant",
+    "order_key",
+    "cost",
+    "debounce_key",
+    "max_delay_s",
+    "after",
+    "run_if",
+    "alias",
+    "tags",
+}
 APART = {"priority", *UNSCHEDULED}  # may be arguments of a handler, so `options` takes them
 OF_TIME = {"delay_s", "at", "when_due"}  # a schedule has times of its own
 
@@ -62,7 +73,8 @@ def test_a_schedule_takes_all_but_those_of_time() -> None:
 
 
 def test_the_wire_carries_each() -> None:
-    given = {name: f"a {name}" if isinstance(default, str) else type(default)(7) for name, default in DEFINED.items()}
+    samples = {str: "text", tuple: ("a", "b")}
+    given = {name: samples.get(type(default)) or type(default)(7) for name, default in DEFINED.items()}
     task = NewTask(handler="add", arguments=b"x", key=3, **given)
     request = wire.tasks_to_message([task], [3])
     assert wire.task_from_message(pb.SubmitRequest.FromString(request.SerializeToString()).tasks[0]) == task

@@ -27,6 +27,7 @@ NOW_MS = 1_800_000_000_000.5
 GIVEN = {
     "priority": "low",
     "kind": "4k",
+    "tags": ["a", "b"],
     "unique": "order:1",
     "unique_for_s": 5.0,
     "guarantee": "at-most-once",
@@ -53,6 +54,7 @@ def test_every_option_of_a_task_is_in_its_row() -> None:
     task = replace(task, trace="00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01", metadata=b"\x00\xff")
     due_ms = 1_800_000_060_001  # a delay is a time once it is written
     assert task_of(row(task), NOW_MS) == replace(task, delay_s=0.0, at_ms=due_ms)
+    assert task_of(row(replace(task, parent=5)), NOW_MS).parent == 5
     ordered = new_task("ship", [1], order_key="account:7")
     assert task_of(row(ordered), NOW_MS) == ordered
     debounced = new_task("ship", [1], debounce_key="doc:1", delay_s=2, max_delay_s=30)

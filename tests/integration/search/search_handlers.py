@@ -1,0 +1,79 @@
+"""Handlers for the tests of searches."""
+
+import time
+from pathlib import Path
+
+from pydantic import BaseModel, SecretStr
+
+from quorate import Batch, Client, Context, Retry, RetryLater, handler
+
+
+class Account(BaseModel):
+    name: str
+    pin: SecretStr
+
+
+@handler
+def confirm(order, to=""):
+    return None
+
+
+@handler(retry=None)
+def refuse(order):
+    raise ValueError("payment refused\nthe card has expired")
+
+
+@handler(retry=Retry(max_attempts=2, base_s=0.01))
+def flaky(context: Context, order):
+    if context.attempt == 1:
+        raise TimeoutError("the gateway is slow")
+
+
+@handler
+def postpone(order):
+    raise RetryLater(3600)
+
+
+@handler
+def hold(order, until):
+    while not Path(until).exists():
+        time.sleep(0.05)
+
+
+@handler
+def held_back(order, password=""):
+    return None
+
+
+@handler
+def ship(context: Context, order, depth):
+    if depth:
+        with Client() as client:
+            client.options(tags=[f"depth:{depth}"]).submit(ship, order, depth - 1)
+    return context.tags
+
+
+@handler(batch=Batch())
+def ship_together(calls):
+    with Client() as client:
+        client.submit(confirm, calls[0].args[0])
+
+
+@handler(convert=True, hide_arguments=["birthday"])
+def register(order, password, account: Account, birthday):
+    return None
+
+
+@handler(hide_arguments=True)
+def diagnose(patient):
+    return None
+
+
+@handler
+def after_login(key, args, kwargs, error):
+    return None
+
+
+@handler(retry=None, on_dead=after_login)
+def login(order, password):
+    raise PermissionError("no")
