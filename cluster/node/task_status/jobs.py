@@ -15,19 +15,25 @@ from pyroaring import BitMap64
 
 from quorate.cluster.clocks import seconds_left
 from quorate.cluster.kafka.queries.open_records import OpenRecords, dependents_in
+from quorate.cluster.kafka.queries.search import open_search
+from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.node.dead_letters.dead import NOT_READ
+from quorate.cluster.node.dead_letters.dead_search import decode_task
 from quorate.cluster.node.dependencies import job_graph
 from quorate.cluster.node.dependencies.links import Keys
 from quorate.cluster.node.dependencies.reports import dependents_view
 from quorate.cluster.node.results.result_reader import ResultReader
 from quorate.cluster.values.errors import RecordError, Unavailable
-from quorate.cluster.values.formats.envelope import decode_envelope
+from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
+from quorate.cluster.values.formats.envelope import DEPENDENCIES, decode_envelope
+from quorate.cluster.values.log.topics import dead_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.views import DependentsView
 from quorate.consensus import ConsensusError, KeyService
 
 KAFKA_TIMEOUT_S = 8.0
 BARRIER_S = 2.0
+_OPTION_NAME = DEPENDENCIES.encode()
 LISTS_CACHED = 64  # the tasks of one `submit_many` have the same dependencies
 DEAD_RECORDS_MAX = 200  # read together; each can have a megabyte
 
@@ -58,12 +64,12 @@ class Jobs:
         return dependents_view(self._unfinished(found), is_complete=is_complete)
 
     def needed_keys(self, *, timeout_s: float) -> tuple[BitMap64, bool]:
-        """Return the dependencies of all unfinished tasks, and whether the search was complete."""
-        found, needed, is_complete = dict[int, bytes](), BitMap64(), False
+        """Return the dependencies of all unfinished tasks and dead letters, and whether the search was complete."""
+        found, of_dead, needed, is_complete = dict[int, bytes](), set[bytes](), BitMap64(), False
         with suppress(Unavailable):
             self._read_dependents(found, time.monotonic() + timeout_s, bool)
-            is_complete = True
-        for packed in set(self._unfinished(found).values()):
+            is_complete = self._read_dead_dependents(of_dead, time.monotonic() + timeout_s)
+        for packed in {*self._unfinished(found).values(), *of_dead}:
             needed |= job_graph.current_keys(packed, self._ledger)
         return needed, is_complete
 
@@ -105,6 +111,17 @@ class Jobs:
                 f"the search for dependents read only {records.records_read:,} of {records.total:,} records in "
                 "time: use a longer timeout"
             )
+
+    def _read_dead_dependents(self, found: set[bytes], deadline: float) -> bool:
+        """Add the packed dependencies of each dead task that may yet be retried. Return whether all were read."""
+        with open_search(self._settings.kafka_access, [dead_topic(self._settings.prefix)], KAFKA_TIMEOUT_S) as search:
+            cursor = Cursor(search.bounds())
+            for record in search.records(cursor, deadline, where=lambda one: _OPTION_NAME in (one.value() or b"")):
+                if isinstance(dead := decode_dead(record.value), DeadRecord):
+                    key, envelope = decode_task(record.key, dead)
+                    if envelope is not None and not self._results.is_settled(key, record.place):
+                        found.update(filter(None, [job_graph.packed_dependencies(envelope)]))
+        return cursor.is_finished
 
     def _packed_of_dead(
         self, roots: Keys, dead_letters: Keys, deadline: float, keys: Sequence[int]

@@ -1,7 +1,8 @@
-"""Keeps the results that unfinished dependents still need from expiring.
+"""Keeps the results that unfinished and dead dependents still need from expiring.
 
-The leader periodically searches the unfinished tasks for dependents. It stores each result of their dependencies again
-once that result has reached half of its TTL. Readers use the newest record of a key, so its TTL starts again.
+The leader periodically searches the unfinished tasks and the dead-letter queue for dependents. It stores each result of
+their dependencies again once that result has reached half of its TTL. Readers use the newest record of a key, so its
+TTL starts again.
 """
 
 from __future__ import annotations

@@ -18,6 +18,11 @@ def nothing() -> None:
     return None
 
 
+@handler(retry=None)
+def broken() -> None:
+    raise ValueError("broken")
+
+
 @handler
 def large(letter: str, size: int) -> str:
     return letter * size

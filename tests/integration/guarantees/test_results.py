@@ -10,6 +10,7 @@ import grpc
 import pytest
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType  # type: ignore[attr-defined]
 
+from quorate import DeadFilter
 from quorate.cluster.client.client import Client
 from quorate.cluster.kafka.queries.lag import TopicEnds
 from quorate.cluster.kafka.topics.topic_admin import ensure_topics, set_retention
@@ -272,9 +273,13 @@ def test_a_result_is_kept_until_its_dependents_have_finished(clusters: Clusters)
         client.options(after=[needed, awaited]).submit("nothing").key,
         client.options(after=needed_later, delay_s=FAR_S).submit("nothing").key,
     ]
-    client.wait([needed.key, needed_later.key], WITHIN_S)
+    needed_by_dead = client.submit("doubled", 5)
+    dead = client.options(after=needed_by_dead).submit("broken")
+    client.wait([needed.key, needed_later.key, dead.key], WITHIN_S)
     unneeded = client.submit("doubled", 3)
     until(lambda: harness.is_gone(unneeded.key), "a newer result has expired", within_s=WITHIN_S)
-    assert (needed.result(WITHIN_S), needed_later.result(WITHIN_S)) == (2, 4)
+    assert (needed.result(WITHIN_S), needed_later.result(WITHIN_S), needed_by_dead.result(WITHIN_S)) == (2, 4, 10)
     assert all(client.cancel(dependents))
-    until(lambda: harness.is_gone(needed.key), "the result has expired", within_s=WITHIN_S)
+    client.settle_dead("discard", DeadFilter(keys=(dead.key,)))
+    for task in (needed, needed_by_dead):
+        until(lambda task=task: harness.is_gone(task.key), "the result has expired", within_s=WITHIN_S)
