@@ -11,3 +11,8 @@ def noop() -> None:
 @handler(lane="cpu-short")
 def swallow(text: str) -> None:
     return None
+
+
+@handler(lane="cpu-short")
+def confirm(order: int, to: str) -> None:
+    return None
