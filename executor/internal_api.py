@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.batch import ANY_PARAMETERS as ANY_PARAMETERS
     from quorate.executor.handlers.batch import size_after as size_after
     from quorate.executor.handlers.check_option import load_check as load_check
+    from quorate.executor.handlers.code_identity import code_digest as code_digest
+    from quorate.executor.handlers.code_identity import code_of as code_of
+    from quorate.executor.handlers.code_identity import with_code as with_code
     from quorate.executor.handlers.context import NOTE_CHARS_MAX as NOTE_CHARS_MAX
     from quorate.executor.handlers.declaration import NAME_CHARS_MAX as NAME_CHARS_MAX
     from quorate.executor.handlers.declared_functions import DeclaredFunction as DeclaredFunction
@@ -47,6 +50,7 @@ if TYPE_CHECKING:
     from quorate.executor.handlers.plugins.plugin_directory import PluginDirectory as PluginDirectory
     from quorate.executor.handlers.registry import registered as registered
     from quorate.executor.handlers.return_values import returns_none as returns_none
+    from quorate.executor.handlers.source import IDENTIFY_CODE as IDENTIFY_CODE
     from quorate.executor.handlers.source import PRELOAD as PRELOAD
     from quorate.executor.handlers.source import VARIABLE as VARIABLE
     from quorate.executor.handlers.source import of_modules as of_modules
@@ -130,7 +134,8 @@ _NAMES = {  # module -> the names that it provides
     "handlers.check_option": ("load_check",),
     "checks.callback_check": ("as_check",),
     "checks.ask_check": ("ask",),
-    "handlers.source": ("PRELOAD", "VARIABLE", "of_modules"),
+    "handlers.code_identity": ("code_digest", "code_of", "with_code"),
+    "handlers.source": ("IDENTIFY_CODE", "PRELOAD", "VARIABLE", "of_modules"),
     "handlers.foreign": ("ForeignError",),
     "checks.sql_text": ("commits_itself", "is_sqlite"),
     "engine.check_outcome": ("check_outcome",),

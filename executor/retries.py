@@ -12,8 +12,8 @@ first name that has a rule selects that rule. For an exception group, the worker
 In three cases, a task is retried without using up the policy's attempts:
 
 - The handler raised `RetryLater`, and the policy has no rule for that exception.
-- The arguments do not match the handler's signature. A deployment may be in progress, so the task waits up to an hour
-  for a matching version of the handler.
+- The arguments do not match the handler's signature or annotations. A deployment may be in progress, so the task waits
+  up to an hour for a matching version of the handler.
 - The task ran in a batch that failed as a whole, so another task or a passing fault may have been the cause.
 
 Retries are on by default, because most failures are brief outages of other services, and at-least-once delivery permits

@@ -100,14 +100,14 @@ class Cluster(LocalCluster):
     def output_of(self, *words, status=0):
         return commands.output_of(*words, "--api", self.addresses, status=status)
 
-    def start_worker(self, *nodes, options=(), **variables):
+    def start_worker(self, *nodes, options=(), cwd=".", **variables):
         """Start a worker without waiting for it. It is named `worker1` and so on, and logs to `worker.log`.
 
         It connects to the API of any node, or else to the `--workers-listen` of one of `nodes`.
         """
         where = ("--node", ",".join(map(self.workers_addresses.get, nodes))) if nodes else ("--api", self.addresses)
         options = *where, "--name", f"worker{len(self.workers) + 1}", "--handlers", ",".join(self._handlers), *options
-        return self._keep(commands.Command("worker", *options, **self._worker_process(variables)))
+        return self._keep(commands.Command("worker", *options, cwd=cwd, **self._worker_process(variables)))
 
     def start_remote_worker(self, node="node1", **variables):
         """Start the Python worker of 0.7.0 that uses `workers.proto`, so that its tasks run under its node's session."""

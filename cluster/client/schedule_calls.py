@@ -29,6 +29,7 @@ from quorate.cluster.client.operator_conversation import OperatorConversation
 from quorate.cluster.client.submitting.new_tasks import Arguments, HandlerOrName, handler_name
 from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule
+from quorate.cluster.values.tags import why_invalid_tags
 from quorate.cluster.values.task import GuaranteeName, Priority
 from quorate.cluster.values.timing import wall_ms
 from quorate.cluster.values.views import ScheduleView
@@ -54,6 +55,8 @@ class ScheduleOptions(TypedDict, total=False):
     kind: str
     priority: Priority
     guarantee: GuaranteeName
+    tenant: str
+    tags: list[str] | tuple[str, ...]
 
 
 def new_schedule(
@@ -76,6 +79,9 @@ def new_schedule(
     if unknown := options.keys() - {field.name for field in fields(Schedule)}:
         known = ", ".join(ScheduleOptions.__annotations__)
         raise Refused(f"schedule {name!r}: a schedule has no option {min(unknown)!r}; its options are {known}")
+    if why := why_invalid_tags(options.get("tags", ())):
+        raise Refused(f"schedule {name!r}: {why}")
+    options["tags"] = tuple(options.get("tags", ()))
     args, kwargs = ((), dict(arguments)) if isinstance(arguments, Mapping) else (tuple(arguments), {})
     try:
         encoded = encode_for(handler, args, kwargs)
@@ -231,7 +237,7 @@ class ScheduleCalls(_ScheduleCallsBase[Handle]):
         - `jitter_s`: Delay each firing by a pseudorandom time of up to this many seconds.
         - `expires_s`: Do not start a task later than this many seconds after it was due.
         - `time_argument`: Pass the fire time to the handler as a keyword argument with this name.
-        - `kind`, `priority`, `guarantee`: As for `Client.options`.
+        - `kind`, `priority`, `guarantee`, `tenant`, `tags`: As for `Client.options`.
 
         Args:
             name: The schedule's unique name.

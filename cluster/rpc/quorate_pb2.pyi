@@ -639,7 +639,7 @@ class LanesRequest(_message.Message):
     def __init__(self, with_reasons: _Optional[bool] = ...) -> None: ...
 
 class RunnerView(_message.Message):
-    __slots__ = ("pid", "form", "is_long", "slots", "running", "state", "rss_bytes")
+    __slots__ = ("pid", "form", "is_long", "slots", "running", "state", "rss_bytes", "worker")
     PID_FIELD_NUMBER: _ClassVar[int]
     FORM_FIELD_NUMBER: _ClassVar[int]
     IS_LONG_FIELD_NUMBER: _ClassVar[int]
@@ -647,6 +647,7 @@ class RunnerView(_message.Message):
     RUNNING_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     RSS_BYTES_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     pid: int
     form: str
     is_long: bool
@@ -654,7 +655,8 @@ class RunnerView(_message.Message):
     running: int
     state: str
     rss_bytes: int
-    def __init__(self, pid: _Optional[int] = ..., form: _Optional[str] = ..., is_long: _Optional[bool] = ..., slots: _Optional[int] = ..., running: _Optional[int] = ..., state: _Optional[str] = ..., rss_bytes: _Optional[int] = ...) -> None: ...
+    worker: str
+    def __init__(self, pid: _Optional[int] = ..., form: _Optional[str] = ..., is_long: _Optional[bool] = ..., slots: _Optional[int] = ..., running: _Optional[int] = ..., state: _Optional[str] = ..., rss_bytes: _Optional[int] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class BacklogView(_message.Message):
     __slots__ = ("lane", "tasks", "seconds", "paused", "work_s")
@@ -671,16 +673,18 @@ class BacklogView(_message.Message):
     def __init__(self, lane: _Optional[str] = ..., tasks: _Optional[int] = ..., seconds: _Optional[float] = ..., paused: _Optional[bool] = ..., work_s: _Optional[float] = ...) -> None: ...
 
 class ReasonView(_message.Message):
-    __slots__ = ("at_ms", "subject", "decision", "why")
+    __slots__ = ("at_ms", "subject", "decision", "why", "worker")
     AT_MS_FIELD_NUMBER: _ClassVar[int]
     SUBJECT_FIELD_NUMBER: _ClassVar[int]
     DECISION_FIELD_NUMBER: _ClassVar[int]
     WHY_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     at_ms: int
     subject: str
     decision: str
     why: str
-    def __init__(self, at_ms: _Optional[int] = ..., subject: _Optional[str] = ..., decision: _Optional[str] = ..., why: _Optional[str] = ...) -> None: ...
+    worker: str
+    def __init__(self, at_ms: _Optional[int] = ..., subject: _Optional[str] = ..., decision: _Optional[str] = ..., why: _Optional[str] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class LanesResponse(_message.Message):
     __slots__ = ("node", "lanes", "runners", "backlog", "reasons", "backlog_ms", "longest")
@@ -1571,7 +1575,7 @@ class ExplainResponse(_message.Message):
     def __init__(self, key: _Optional[int] = ..., state: _Optional[str] = ..., handler: _Optional[str] = ..., submitted_ms: _Optional[int] = ..., whys: _Optional[_Iterable[_Union[WhyView, _Mapping]]] = ..., runs: _Optional[_Iterable[_Union[RunView, _Mapping]]] = ..., ask: _Optional[str] = ..., error: _Optional[str] = ..., traceback: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., description: _Optional[_Union[TaskDescription, _Mapping]] = ..., dependencies: _Optional[_Union[DependenciesView, _Mapping]] = ..., dependents: _Optional[_Union[DependentsView, _Mapping]] = ..., retried_as: _Optional[int] = ...) -> None: ...
 
 class Schedule(_message.Message):
-    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "expires_ms")
+    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "expires_ms", "tenant", "tags")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -1588,6 +1592,8 @@ class Schedule(_message.Message):
     JITTER_MS_FIELD_NUMBER: _ClassVar[int]
     TIME_ARGUMENT_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     handler: str
     arguments: bytes
@@ -1604,7 +1610,9 @@ class Schedule(_message.Message):
     jitter_ms: int
     time_argument: str
     expires_ms: int
-    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., expires_ms: _Optional[int] = ...) -> None: ...
+    tenant: str
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., expires_ms: _Optional[int] = ..., tenant: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class AddScheduleRequest(_message.Message):
     __slots__ = ("schedule", "is_replacing", "who")
@@ -1649,7 +1657,7 @@ class SchedulesRequest(_message.Message):
     def __init__(self, names: _Optional[_Iterable[str]] = ..., after: _Optional[str] = ..., coming: _Optional[int] = ...) -> None: ...
 
 class ScheduleView(_message.Message):
-    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "is_paused", "who", "changed_ms", "coming", "fired", "waiting", "last_key", "last_ms", "skipped", "skipped_from_ms", "skipped_before_ms", "error", "expires_ms")
+    __slots__ = ("name", "handler", "arguments", "zones", "cron", "every_ms", "at_ms", "zone", "kind", "priority", "guarantee", "misfire", "overlap", "jitter_ms", "time_argument", "is_paused", "who", "changed_ms", "coming", "fired", "waiting", "last_key", "last_ms", "skipped", "skipped_from_ms", "skipped_before_ms", "error", "expires_ms", "tenant", "tags")
     NAME_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
@@ -1678,6 +1686,8 @@ class ScheduleView(_message.Message):
     SKIPPED_BEFORE_MS_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     EXPIRES_MS_FIELD_NUMBER: _ClassVar[int]
+    TENANT_FIELD_NUMBER: _ClassVar[int]
+    TAGS_FIELD_NUMBER: _ClassVar[int]
     name: str
     handler: str
     arguments: bytes
@@ -1706,7 +1716,9 @@ class ScheduleView(_message.Message):
     skipped_before_ms: int
     error: str
     expires_ms: int
-    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., is_paused: _Optional[bool] = ..., who: _Optional[str] = ..., changed_ms: _Optional[int] = ..., coming: _Optional[_Iterable[str]] = ..., fired: _Optional[int] = ..., waiting: _Optional[int] = ..., last_key: _Optional[int] = ..., last_ms: _Optional[int] = ..., skipped: _Optional[str] = ..., skipped_from_ms: _Optional[int] = ..., skipped_before_ms: _Optional[int] = ..., error: _Optional[str] = ..., expires_ms: _Optional[int] = ...) -> None: ...
+    tenant: str
+    tags: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, name: _Optional[str] = ..., handler: _Optional[str] = ..., arguments: _Optional[bytes] = ..., zones: _Optional[bytes] = ..., cron: _Optional[str] = ..., every_ms: _Optional[int] = ..., at_ms: _Optional[int] = ..., zone: _Optional[str] = ..., kind: _Optional[str] = ..., priority: _Optional[str] = ..., guarantee: _Optional[str] = ..., misfire: _Optional[str] = ..., overlap: _Optional[str] = ..., jitter_ms: _Optional[int] = ..., time_argument: _Optional[str] = ..., is_paused: _Optional[bool] = ..., who: _Optional[str] = ..., changed_ms: _Optional[int] = ..., coming: _Optional[_Iterable[str]] = ..., fired: _Optional[int] = ..., waiting: _Optional[int] = ..., last_key: _Optional[int] = ..., last_ms: _Optional[int] = ..., skipped: _Optional[str] = ..., skipped_from_ms: _Optional[int] = ..., skipped_before_ms: _Optional[int] = ..., error: _Optional[str] = ..., expires_ms: _Optional[int] = ..., tenant: _Optional[str] = ..., tags: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class SchedulesResponse(_message.Message):
     __slots__ = ("schedules", "next")

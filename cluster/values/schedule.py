@@ -57,6 +57,8 @@ class Schedule:
         jitter_ms: The maximum delay that is added to each firing. Every node computes the same delay.
         time_argument: The keyword argument in which the handler receives the fire time, or empty for none.
         expires_ms: How long after its due time a task may still start. 0 means no expiry.
+        tenant: The `tenant` option of each task.
+        tags: The `tags` option of each task.
     """
 
     name: str
@@ -74,6 +76,8 @@ class Schedule:
     jitter_ms: int = 0
     time_argument: str = ""
     expires_ms: int = 0
+    tenant: str = ""
+    tags: tuple[str, ...] = ()
 
 
 def cron_warnings(cron: str) -> list[str]:

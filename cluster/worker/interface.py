@@ -13,6 +13,7 @@ from quorate.executor import (
     Label,
     Lane,
     Limits,
+    Reason,
     SourceStatistics,
     Task,
     TaskPlace,
@@ -43,6 +44,8 @@ class WorkerExecutor(Protocol):
     def sources(self) -> Sequence[SourceStatistics]: ...
 
     def statistics(self) -> ExecutorStatistics: ...
+
+    def reasons(self) -> list[Reason]: ...
 
     def runs(self) -> Mapping[str, HandlerRuns]: ...
 

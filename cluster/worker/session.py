@@ -12,6 +12,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import assert_never
 
 from quorate.cluster.clocks import wall_clock_ms
@@ -234,6 +235,10 @@ class WorkerSession:
                 return Reply(number, use=dict(self.executor.use(handlers)))
             case protocol.AskPlace(number=number, key=key, handler=handler, kind=kind):
                 return Reply(number, place=self.executor.place(key, handler, kind))
+            case protocol.AskRunners(number=number, reasons=count):
+                now_s, latest = time.monotonic(), self.executor.reasons()[-count:] if count else ()
+                reasons = [replace(each, at_s=each.at_s - now_s) for each in latest]
+                return Reply(number, runners=list(self.executor.statistics().runners), reasons=reasons)
             case _:
                 assert_never(question)
 

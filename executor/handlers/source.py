@@ -34,6 +34,7 @@ from quorate.executor.values.task import Form
 PATH = "path"
 VARIABLE = "variable"  # likewise repeatable: a NAME=VALUE for the environment in which the modules are imported
 PRELOAD = ("preload", "")  # an option with its value
+IDENTIFY_CODE = ("identify code", "")  # likewise; see `code_identity.py`
 AUTHORIZATION_PREFIX = "QUORATE_HTTP_AUTHORIZATION_"  # of the variables with the credentials of HTTP services
 _OWN_SECRETS = re.compile(r"QUORATE_KAFKA_.+|QUORATE_WORKERS_TOKEN")
 

@@ -91,6 +91,7 @@ NOT_SIMULATED = {
     **dict.fromkeys(("name", "version", "module", "returns_none"), "it only describes the handler"),
     "parameters": "tests/integration/dispatch covers nodes whose versions of a handler differ",
     "source": "`Scenario.remote` makes workers remote, and tests/contracts covers the other kinds",
+    **dict.fromkeys(("tags", "hidden"), "only searches and lists read it"),
     "unique_for_s": "it acts before a task is stored",
     "alias": "dispatch does not read it, and `quorate chaos` submits and finds aliases",
 }

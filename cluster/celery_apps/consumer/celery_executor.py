@@ -33,6 +33,7 @@ from quorate.executor import (
     Lane,
     Limits,
     Outcome,
+    Reason,
     SourceStatistics,
     Status,
     Task,
@@ -301,6 +302,9 @@ class CeleryExecutor:
             return self._counts.runs()
 
     # Celery has loaded the code, and its pool neither adapts nor labels.
+
+    def reasons(self) -> list[Reason]:
+        return []
 
     def start(self, timeout_s: float) -> None:
         pass

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from functools import cache
 from typing import Any
 
 from celery import Task
@@ -17,7 +18,7 @@ from quorate.cluster.celery_apps.messages import OPTIONS, REVOCATION, handler_of
 from quorate.cluster.values.celery_endings import ENDED
 from quorate.cluster.values.workers.handler_patterns import ANY_TASK
 from quorate.executor import Guarantee, Handler, HandlerError, Retry, TaskDied
-from quorate.executor.internal_api import DEATHS
+from quorate.executor.internal_api import DEATHS, code_digest, with_code
 
 SUPPORTED = frozenset({"guarantee", "limits", "max_running", "max_rate", "version"})
 _PLAIN = Handler(
@@ -60,12 +61,18 @@ def _declaration(name: str, task: Any) -> Handler:
     return replace(_PLAIN, name=name, **{**options, "guarantee": Guarantee(guarantee)})
 
 
-def declarations(queues: Iterable[str], tasks: Mapping[str, Handler]) -> list[Handler]:
-    """Return the handlers for consuming these queues, given the result of `task_declarations`."""
+@cache
+def application_code(app: Any) -> str:
+    """Return the digest of the application's code, as it was when the worker first consumed."""
+    return code_digest(task.__module__ for task in app.tasks.values())
+
+
+def declarations(queues: Iterable[str], tasks: Mapping[str, Handler], code: str = "") -> list[Handler]:
+    """Return the handlers for consuming these queues, given the result of `task_declarations` and `application_code`."""
     found = [replace(_PLAIN, name=REVOCATION)]
     for queue in queues:
         ended = handler_of(ENDED, queue)
         found.append(replace(_PLAIN, name=ended, retry=Retry()))
         found.append(replace(_PLAIN, name=ANY_TASK + queue, on_dead=ended))
         found += (replace(each, name=handler_of(name, queue), on_dead=ended) for name, each in tasks.items())
-    return found
+    return [with_code(each, code) for each in found]

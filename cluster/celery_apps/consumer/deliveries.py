@@ -19,7 +19,7 @@ from celery.exceptions import NotRegistered, Reject, WorkerTerminate
 from celery.worker import state
 
 from quorate.cluster.celery_apps.consumer import links
-from quorate.cluster.celery_apps.consumer.declarations import declarations
+from quorate.cluster.celery_apps.consumer.declarations import application_code, declarations
 from quorate.cluster.celery_apps.consumer.links import Deliver, Ended, GuardLink, Link
 from quorate.cluster.celery_apps.consumer.requests import FollowedRequest, Outlets, failure, requeued
 from quorate.cluster.celery_apps.consumer.silence import HEARTBEAT_S
@@ -96,7 +96,13 @@ class Deliveries:
 
     def _consume(self) -> links.Consume:
         order = {"priority": self._queues, "sorted": sorted(self._queues)}.get(self._broker.queue_order, [])
-        return links.Consume([each.to_fields() for each in declarations(self._queues, self._tasks)], order)
+        return links.Consume(
+            [
+                each.to_fields()
+                for each in declarations(self._queues, self._tasks, application_code(self._consumer.app))
+            ],
+            order,
+        )
 
     def _prefetch(self) -> links.Prefetch:
         consumer = self._consumer

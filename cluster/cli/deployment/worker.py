@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import signal
 from concurrent.futures import ThreadPoolExecutor, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -24,7 +24,7 @@ from quorate.cluster.values.errors import SettingsError, Unrecorded
 from quorate.cluster.values.settings import GRACE_MAX_S, QUEUES_NEED_APP, NodeSettings
 from quorate.cluster.values.timings import GATHER_GAP_S
 from quorate.executor import ExecutorError, HandlerLoadError
-from quorate.executor.internal_api import LogForm
+from quorate.executor.internal_api import IDENTIFY_CODE, LogForm
 
 if TYPE_CHECKING:
     from quorate.cluster.worker.worker import Worker
@@ -94,6 +94,7 @@ def worker(
     if not (settings.node or settings.api):
         raise error_exit("no cluster given: use --api HOST:PORT, or set QUORATE_API", EXIT_REFUSED)
     try:
+        sources = [replace(source, options=(*source.options, IDENTIFY_CODE)) for source in sources]
         _serve(settings, shutdown, sources=sources, task_log=log, worker_memory_mb=worker_memory_mb)
     except (HandlerLoadError, Unrecorded) as error:
         raise error_exit(str(error), EXIT_FAILED) from None

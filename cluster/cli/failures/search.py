@@ -52,8 +52,6 @@ def search(
     """Find tasks in any state by their arguments, tags, alias, error, handler, tenant or time.
 
     A task must match all terms. Unfinished tasks come first, then dead ones, then the others from the newest.
-
-    In Python, use `Client.search`.
     """
     quoted = (f'{phrase[1]}"{phrase[2]}"' if (phrase := _PHRASE.fullmatch(term)) else term for term in terms or ())
     query, found, total = local_query(" ".join(quoted)), dict[int, FoundTask](), SearchPage(tasks=(), cursor=after)

@@ -78,6 +78,8 @@ def summary(views: Sequence[HandlersView], source: str) -> str:
     parts = [f"the new code is live on {', '.join(live)}"] if live else []
     if others := [view.node for view in views if view.node not in live]:
         parts.append(f"reloading on {', '.join(others)}: see `quorate handlers list` for the result")
+    if not source and any(each.kind == Kind.REMOTE for view in views for each in view.sources):
+        parts.append("the workers were not reloaded, and run their old code until you restart them")
     return "; ".join(parts)
 
 

@@ -31,7 +31,7 @@ def lanes(
     ] = False,
     json_output: JsonOption = False,
 ) -> None:
-    """Show the running and queued tasks in each lane, and each node's worker processes."""
+    """Show the running and queued tasks in each lane, and the processes of each node and worker."""
     views = answered(client.lanes(with_reasons=why))
     if json_output:
         print_json([asdict(view) for view in views])
@@ -61,7 +61,7 @@ def _runners(views: Sequence[LanesView]) -> Table:
         for runner in view.runners:
             tasks = "long" if runner.is_long else "short"
             load = f"{runner.running}/{runner.slots}", f"{runner.rss_bytes / MEBIBYTE:.0f} MiB"
-            table.add_row(view.node, str(runner.pid), runner.form, tasks, runner.state, *load)
+            table.add_row(runner.worker or view.node, str(runner.pid), runner.form, tasks, runner.state, *load)
     return table
 
 
@@ -80,7 +80,9 @@ def backlog_table(backlog: Sequence[BacklogView], **options: Any) -> Table:
 
 def _reasons(views: Sequence[LanesView]) -> Table:
     reasons = sorted(
-        (one.at_ms, view.node, one.subject, one.decision, one.why) for view in views for one in view.reasons
+        (one.at_ms, one.worker or view.node, one.subject, one.decision, one.why)
+        for view in views
+        for one in view.reasons
     )
     rows = ((local_time(at_ms), *cells) for at_ms, *cells in reasons)
     title = "scheduling decisions, newest last"

@@ -83,6 +83,8 @@ def add_schedule(
         str, typer.Option(metavar="ARGUMENT", help="Pass the scheduled time to the handler as this keyword argument.")
     ] = "",
     kind: Annotated[str, typer.Option(help="The kind of each task, as for `quorate submit`.")] = "",
+    tenant: Annotated[str, typer.Option(metavar="NAME", help="The tenant of each task.")] = "",
+    tags: Annotated[list[str] | None, typer.Option("--tag", metavar="TAG", help="A tag of each task.")] = None,
     priority: Annotated[str, typer.Option(help="Priority of each task: high, normal or low.")] = "normal",
     guarantee: Annotated[
         Guarantee | None,
@@ -113,6 +115,8 @@ def add_schedule(
         expires_s=expires_s,
         time_argument=time_argument,
         kind=kind,
+        tenant=tenant,
+        tags=tags or (),
         priority=cast(Priority, priority),  # the node validates it
         guarantee=guarantee.value if guarantee else "",
         replace=replace,
@@ -161,6 +165,8 @@ def show(client: Client, name: NameArgument, json_output: JsonOption = False) ->
         ("misfire", view.misfire),
         ("overlap", view.overlap),
         ("kind", view.kind),
+        ("tenant", view.tenant),
+        ("tags", ", ".join(view.tags)),
         ("priority", view.priority),
         ("guarantee", view.guarantee),
         ("time argument", view.time_argument),

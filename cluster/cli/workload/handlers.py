@@ -64,7 +64,7 @@ def reload(
     """Reload handlers on every node, and wait until the new code is live.
 
     Running tasks finish on the old version. If the new version fails to load, the old one stays in use and the command
-    exits with status 1.
+    exits with status 1. Workers are not reloaded: restart them.
 
     In Python, use `Client.reload_handlers`.
     """

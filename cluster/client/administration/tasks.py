@@ -156,8 +156,6 @@ class TaskMethods(BlockingCalls):
         tasks = [task for page in client.search("4711 handler:confirm since:2d") for task in page.tasks]
         ```
 
-        On the command line, use `quorate search`.
-
         Args:
             query: Words to look for, and the terms `tag:`, `alias:`, `error:`, `handler:`, `tenant:`, `state:`,
                 `parent:`, `since:` and `until:`. Pass a `TaskQuery` instead if the values come from your users.

@@ -50,6 +50,7 @@ class OpenRecords:
 
     Attributes:
         spans: The uncommitted span of every partition, even if it is empty.
+        begins: The offset of each partition's first record.
         cursor: The part of the spans that `batches` has not read.
         total: The number of offsets in all spans, which is an upper bound for the unfinished records.
         records_read: The number of records fetched so far, including those that were skipped.
@@ -114,7 +115,7 @@ class OpenRecords:
         """Return each partition's span from its committed offset to its end, and keep the commits' metadata."""
         consumer, partitions, timeout_s = self.search.consumer, self.search.partitions, self.search.timeout_s
         other_topics = [topic for group_topics in other_groups.values() for topic in group_topics]
-        begins = offsets_at(consumer, partitions, OFFSET_BEGINNING, timeout_s)
+        begins = self.begins = offsets_at(consumer, partitions, OFFSET_BEGINNING, timeout_s)
 
         in_main_group = [TopicPartition(topic, number) for topic, number in partitions if topic not in other_topics]
         commits = committed_offsets(consumer, in_main_group, timeout_s)

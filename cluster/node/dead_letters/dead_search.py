@@ -28,6 +28,7 @@ from quorate.cluster.values.formats.envelope import (
     EXPIRES,
     GUARANTEE,
     ORIGINAL_GUARANTEE,
+    REJECTED_BY,
     RETRY_OF,
     REVISION,
     Envelope,
@@ -61,6 +62,7 @@ ATTEMPT_OPTIONS = (
     "claimed",
     "promised",
     "due_ms",
+    REJECTED_BY,
 )
 # These are not copied from a dead task to its retry.
 OPTIONS_NOT_RETRIED = (*ATTEMPT_OPTIONS, ORIGINAL_GUARANTEE, EXPIRES, RETRY_OF, EARLIER_RETRY_OF, REVISION, DOOMED)

@@ -214,7 +214,7 @@ class Dispatcher:
         """Add a queue to its candidate. Return the candidate if it is new."""
         # `queue.call` is normally None. It describes the tasks' arguments if some node's version of the handler rejects
         # them. Such queues form their own candidate, because `may_run` is asked about only one queue of a candidate.
-        name = queue.handler, slots.queue_kind(queue.handler, queue.kind), queue.priority, queue.call
+        name = queue.handler, slots.queue_kind(queue.handler, queue.kind), queue.priority, queue.call, queue.rejected_by
         known = candidate = self._candidates.get(name)
         if candidate is None:
             tenants = self._tenants.setdefault((queue.handler, queue.priority), _WorkerTime())

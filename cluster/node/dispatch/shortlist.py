@@ -111,7 +111,7 @@ class Shortlist:
         self._earliest_s = now + PAUSE_S_PER_QUEUE * len(self.queues)
 
     def _group(self, queue: QueueId) -> OrderedDict[QueueId, None]:
-        name = queue.handler, queue.kind, queue.priority, queue.call
+        name = queue.handler, queue.kind, queue.priority, queue.call, queue.rejected_by
         return self._groups.get(name) or self._groups.setdefault(name, OrderedDict())
 
     def _examine_groups(self, now: float, wall_ms: int, *, rotates: bool) -> tuple[dict[QueueId, None], bool]:

@@ -36,7 +36,7 @@ from quorate.cluster.values.timings import Timings
 from quorate.cluster.watched_thread import Failed
 from quorate.consensus import KeyService
 from quorate.executor import Batch, Capacity, Executor, Guarantee, HandlerError, Limit
-from quorate.executor.internal_api import misfit
+from quorate.executor.internal_api import code_of, misfit
 
 CHECK = Reason(Cause.CHECK, "waiting for the check of whether the task has already taken effect")
 WAITING_STATES = {
@@ -258,11 +258,14 @@ class LiveNodeState:
 
         The node needs the handler, and normally that is enough. But nodes can have versions of it with different
         parameters. If some version does not accept the tasks' arguments, `queue.call` describes those arguments. The
-        tasks are then left to a node whose version accepts them, and run here if there is no such node.
+        tasks are then left to a node whose version accepts them, and run here if there is no such node. Likewise,
+        a worker whose code has rejected the arguments leaves the tasks to one with other code.
         """
         declared = self.handlers.get(queue.handler)
         if declared is None:
             return False
+        if code_of(declared) in queue.rejected_by:
+            return not set(self._context.directory().codes.get(queue.handler, ())).difference(queue.rejected_by)
         # `misfit` returns why the arguments do not match the parameters, or None if they match.
         if queue.call is None or misfit(declared.parameters, *queue.call) is None:
             return True

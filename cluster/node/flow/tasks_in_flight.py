@@ -92,7 +92,11 @@ class TasksInFlight:
         self.is_stopping = False
         self.classifier = RecordClassifier(terms, ledger, context.limits.rules)
         retry_planner = RetryPlanner(
-            settings.prefix, handlers=executor.handlers, node=settings.name, random=random.Random().random
+            settings.prefix,
+            handlers=executor.handlers,
+            node=settings.name,
+            random=random.Random().random,
+            codes=lambda handler: context.directory().codes.get(handler, ()),
         )
         self._cancels = CancelReporter(context.cancels, ledger, executor, self.life, wake=wake)
         self._driver = LifeDriver(

@@ -158,13 +158,19 @@ class NodeHandlers:
         known = [
             each.source
             for each in self._executor.sources()
-            if each.state is not SourceState.DISABLED and not each.source.is_remote
+            if each.state is not SourceState.DISABLED and not each.source.is_remote and each.source.parts
         ]
         chosen = [source for source in known if name in ("", source.name)]
+        if not known:
+            raise Refused(
+                f"nothing was reloaded, because node {self._name} has no reloadable handler source: workers load new "
+                "code only when you restart them"
+            )
         if not chosen:
             names = ", ".join(source.name for source in known) or "none"
             raise Refused(
-                f"node {self._name} has no reloadable handler source named {name!r}; its reloadable sources: {names}"
+                f"node {self._name} has no reloadable handler source named {name!r}; its reloadable sources: {names}; "
+                "workers load new code only when you restart them"
             )
         for source in chosen:
             self.load(self._next_version(source))
@@ -199,6 +205,7 @@ class NodeHandlers:
             )
             for each in self._executor.sources()
             if each.state is not SourceState.DISABLED
+            and each.source.parts  # a node without handlers has an empty source
         ]
         disabled = [
             SourceView(name=name, kind=source.kind.value, version=source.version, state="disabled")

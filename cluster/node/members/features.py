@@ -12,4 +12,5 @@ KEY_SKIPS = _0_8
 LEGACY_MIGRATION = _0_8  # a node of 0.7 reads the legacy topics, and could run a task while its copy runs
 UNIQUE_FINGERPRINTS = _0_8
 SCHEDULE_REWINDS = _0_8
+SCHEDULE_TENANTS = _0_8  # and tags
 SCAN_PAUSES = _0_8  # a node of 0.7 does not say when it writes to another node's partitions

@@ -12,6 +12,7 @@ from typing import Self, TypeVar
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.cluster.values.workers.handler_patterns import ByHandler
 from quorate.executor import Batch, Handler, Limit
+from quorate.executor.internal_api import code_of
 
 Value = TypeVar("Value")
 
@@ -30,6 +31,7 @@ class HandlerDirectory:
         on_workers: The handlers that workers with sessions have declared, including workers that have left.
         batches: The `batch` option of each batch handler that a live worker has.
         hidden: The hidden arguments of all versions of each handler that has any, including those of departed workers.
+        codes: By handler, the digests of the code with which live workers have it.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
@@ -41,6 +43,7 @@ class HandlerDirectory:
     on_workers: Collection[str] = ()
     batches: Mapping[str, Batch] = field(default_factory=dict)
     hidden: Mapping[str, Collection[str]] = field(default_factory=dict)
+    codes: Mapping[str, Collection[str]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
@@ -61,7 +64,7 @@ class HandlerDirectory:
 
     @classmethod
     def of_workers(
-        cls, live: Iterable[Handler], on_workers: Collection[str], hidden: Iterable[tuple[str, Iterable[str]]] = ()
+        cls, live: Collection[Handler], on_workers: Collection[str], hidden: Iterable[tuple[str, Iterable[str]]] = ()
     ) -> Self:
         versions: dict[str, set[str | None]] = {}
         modules: dict[str, set[str]] = {}
@@ -80,6 +83,7 @@ class HandlerDirectory:
             on_workers=on_workers,
             batches=batches,
             hidden=_by_handler(hidden),
+            codes=_by_handler((each.name, [code]) for each in live if (code := code_of(each))),
         )
 
     def with_workers(self, workers: HandlerDirectory) -> HandlerDirectory:
@@ -91,6 +95,7 @@ class HandlerDirectory:
             limits=_united(self.limits, workers.limits),
             on_workers=workers.on_workers,
             batches=workers.batches,
+            codes=workers.codes,
             hidden=_united(self.hidden, workers.hidden),
         )
 

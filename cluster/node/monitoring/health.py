@@ -23,6 +23,7 @@ COUNTED = {
     "missing_handler": "tasks are waiting for a handler that no node has: see `quorate handlers list`",
     "double_effects": "effects may have happened twice: see `quorate doubt overtaken`",
 }
+NO_HANDLERS = "no worker is connected to these nodes, and they have no handlers of their own"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,6 +58,7 @@ def health(views: Sequence[NodeView]) -> Health:
             *(f"{one.about}: {one.sentence}" for one in problems),
             *(f"{view.name}: {error}" for view in views for error in view.start_errors),
             *([f"{sum(one.ready for one in workers)} of {len(workers)} workers are ready"] if workers else []),
+            *([NO_HANDLERS] if views and not workers and not any(view.handlers for view in views) else []),
             *unready_workers(workers),
             *(
                 f"{view.name} is drained and accepts no tasks; resume it with `quorate member drain {view.peer} --undo`"

@@ -46,6 +46,7 @@ from quorate.cluster.values.views import (
     RunningView,
     SourceView,
 )
+from quorate.cluster.values.workers.protocol import Reply
 from quorate.consensus import KeyService
 from quorate.executor import ExecutorStatistics
 
@@ -55,6 +56,7 @@ REASONS_MAX = 500  # scheduling decisions that are listed
 # because `BacklogView.work_s` must be above zero while there is any task.
 IDLE_S = 0.001
 LOSS_REPORTED_S = 7 * 86_400.0  # how long `quorate status` mentions a lost ledger
+WITH_WORKERS_REASONS_MAX = 2000
 BROKEN_STATES = ("failed", "refused")  # of handler sources, such as modules and plugins
 View = TypeVar("View")
 
@@ -201,10 +203,14 @@ class NodeViews:
         executor_stats = self._context.executor.statistics()
         paused = self._context.limits.state().paused_names(Kind.LANE)
         backlogs = [(lane, self._routes.backlog(lane)) for lane in (*LANES, DELAYED, PARKED)]
+        of_workers = self._sites.runners_of_workers(REASONS_MAX if with_reasons else 0)
+        runners = {"": executor_stats.runners} | {name: reply.runners for name, reply in of_workers.items()}
         return LanesView(
             node=self._context.settings.name,
             lanes=self._lanes(executor_stats),
-            runners=tuple(_view(RunnerView, runner, form=runner.form.value) for runner in executor_stats.runners),
+            runners=tuple(
+                _view(RunnerView, one, form=one.form.value, worker=name) for name in runners for one in runners[name]
+            ),
             backlog=tuple(
                 BacklogView(
                     lane=lane,
@@ -215,7 +221,7 @@ class NodeViews:
                 )
                 for lane, backlog in backlogs
             ),
-            reasons=self._reasons() if with_reasons else (),
+            reasons=self._reasons(of_workers) if with_reasons else (),
             longest=tuple(_view(RunningView, one, lane=one.lane.value) for _, one in self._sites.longest(RUNNING_MAX)),
             backlog_ms=self._routes.cluster_backlog().complete_ms,
         )
@@ -266,13 +272,17 @@ class NodeViews:
             views.append(_view(LaneView, in_executor, lane=lane.value, waiting=waiting, waits_since_ms=since_ms))
         return tuple(views)
 
-    def _reasons(self) -> tuple[ReasonView, ...]:
-        """Return the executor's recent scheduling decisions, with monotonic times converted to wall-clock time."""
-        offset_s = time.time() - time.monotonic()
-        return tuple(
-            _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000))
-            for one in list(self._context.executor.reasons())[-REASONS_MAX:]
+    def _reasons(self, of_workers: Mapping[str, Reply]) -> tuple[ReasonView, ...]:
+        """Return the recent scheduling decisions of the node and its workers, with wall-clock times."""
+        now_s = time.time()
+        own = ("", self._context.executor.reasons()[-REASONS_MAX:], now_s - time.monotonic())
+        views = (
+            _view(ReasonView, one, at_ms=int((one.at_s + offset_s) * 1000), worker=name)
+            for name, reasons, offset_s in (own, *((name, reply.reasons, now_s) for name, reply in of_workers.items()))
+            for one in reasons
+            if 0 < one.at_s + offset_s <= now_s + 1
         )
+        return tuple(sorted(views, key=lambda view: view.at_ms)[-WITH_WORKERS_REASONS_MAX:])
 
 
 def _ledger_problems(ledger: KeyService) -> list[ProblemView]:

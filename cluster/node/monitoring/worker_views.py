@@ -13,6 +13,7 @@ from quorate.cluster.node.workers.worker_news import news_of
 from quorate.cluster.values.views import SourceView, WorkerState, WorkerView
 from quorate.executor import Kind as SourceKind
 from quorate.executor import SourceState
+from quorate.executor.internal_api import code_of
 
 DISCONNECTED = "no node has a connection to it; unless it reconnects before its lease expires, its tasks are taken over"
 VERSION_DIGITS = 8  # of a manifest's digest
@@ -59,7 +60,7 @@ class WorkerViews:
             SourceView(
                 name=name,
                 kind=SourceKind.REMOTE.value,
-                version=manifest.digest.hex()[:VERSION_DIGITS],
+                version=code_of(next(iter(manifest.handlers.values()), None)) or manifest.digest.hex()[:VERSION_DIGITS],
                 state=(SourceState.DISABLED if name in disabled else SourceState.READY).value,
                 handlers=tuple(manifest.handlers),
             )

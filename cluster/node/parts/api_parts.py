@@ -178,7 +178,7 @@ class ApiParts:
             changes=changes,
             handlers=local.handlers,
             missing=missing,
-            schedules=Schedules(ledger, local.schedules, submits),  # adds, changes and lists schedules
+            schedules=Schedules(ledger, local.schedules, submits, local.others.older_than),
             backlog=backlog,
             peers=peer_queries,
             waiting=WaitingTasks(access, prefix, ledger),

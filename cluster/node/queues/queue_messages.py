@@ -22,6 +22,7 @@ from quorate.cluster.values.task import TaskDescription
 from quorate.cluster.values.views import UnfinishedView
 
 MAGIC = b"\xc1Q"  # no msgpack value starts like this, which tells these from the other messages between nodes
+STORE_HISTORY_S = 0.5  # the wait for the replies to `StoreHistory`, to which a node of 0.7 sends none
 
 
 class PartitionOffsets(NamedTuple):

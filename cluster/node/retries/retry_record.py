@@ -18,7 +18,7 @@ is retried under the default policy, because another node or a newer worker may 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
@@ -32,15 +32,17 @@ from quorate.cluster.values.formats.envelope import (
     EXPIRES,
     FAILURES,
     RECORD_BYTES_MAX,
+    REJECTED_BY,
     TENANT,
     Envelope,
     decode_envelope,
     encode_unchecked,
+    rejected_by_of,
 )
 from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
-from quorate.executor.internal_api import FREE_RULES, SETBACK_RULES, class_names
+from quorate.executor.internal_api import FREE_RULES, MISFIT, SETBACK_RULES, class_names, code_of
 
 # The names of envelope options. `FAILURES`, imported above, is another: the number of failures by rule.
 HISTORY = "history"  # a list of [attempt, at_ms, node, error]
@@ -54,6 +56,7 @@ ATTEMPTS_KEPT_MAX = 20  # a longer history keeps its first entry and the most re
 ERROR_BYTES_MAX = 500  # per history entry; the dead-letter queue gets the last error in full
 TRACEBACK_BYTES_MAX = 8000
 NODE_BYTES_MAX = 100
+REJECTED_BY_MAX = 8
 REASON_BYTES_MAX = 40_000
 HEADROOM_BYTES = 32_000  # a copy may exceed the size limit of a new task by this much, to make room for these options
 COPY_BYTES_MAX = RECORD_BYTES_MAX + HEADROOM_BYTES  # the rest of Kafka's 1,000,000 is for headers and dead records
@@ -149,9 +152,21 @@ class RetryDecision:
 
 
 class RetryPlanner:
-    """Applies the handlers' retry policies. `random()` returns a number between 0 and 1, for jitter."""
+    """Applies the handlers' retry policies. `random()` returns a number between 0 and 1, for jitter.
 
-    def __init__(self, prefix: str, *, handlers: Mapping[str, Handler], node: str, random: Callable[[], float]) -> None:
+    `codes` returns the digests of the code with which live workers have a handler.
+    """
+
+    def __init__(
+        self,
+        prefix: str,
+        *,
+        handlers: Mapping[str, Handler],
+        node: str,
+        random: Callable[[], float],
+        codes: Callable[[str], Collection[str]] = lambda _: (),
+    ) -> None:
+        self._codes = codes
         self.prefix = prefix
         self._handlers = handlers
         self._node = cut(node, NODE_BYTES_MAX)
@@ -163,6 +178,8 @@ class RetryPlanner:
             return RetryDecision(after_s=None, reason=ORDERED_CANNOT_WAIT)
         handler = self._handlers.get(envelope.handler)
         policy = DEFAULT_POLICY if handler is None else handler.retry
+        if MISFIT in fault.classes[:1] and set(self._codes(envelope.handler)) - {*self._rejected_by(envelope)}:
+            fault = fault._replace(is_final=False)  # other code may accept the data
         decision = decide(policy, fault, failures_of(envelope), self._random)
         if not isinstance(decision, Again):
             why = decision.why
@@ -172,6 +189,11 @@ class RetryPlanner:
             return RetryDecision(after_s=decision.after_s, rule=decision.rule)
         reason = f"{why}; last error: {error}" if why else error
         return RetryDecision(after_s=None, reason=cut(reason, REASON_BYTES_MAX))
+
+    def _rejected_by(self, envelope: Envelope) -> list[str]:
+        """Return the latest digests of the code that has not accepted the task's arguments, including this code."""
+        codes = (*rejected_by_of(envelope.options), code_of(self._handlers.get(envelope.handler)))
+        return list(dict.fromkeys(filter(None, codes)))[-REJECTED_BY_MAX:]
 
     def attempts(self, envelope: Envelope, attempt: int, error: str, now_ms: int) -> list[Attempt]:
         """Return the record's bounded history with this attempt added. Only the first line of `error` is kept."""
@@ -221,6 +243,8 @@ class RetryPlanner:
             options[FAILURES] = {**failures, rule: failures.get(rule, 0) + 1}
             if rule in FREE_RULES:  # these rules retry without using an attempt
                 options[UNCOUNTED] = uncounted_of(envelope.options) + 1
+        if rule == MISFIT and (rejected_by := self._rejected_by(envelope)):
+            options[REJECTED_BY] = rejected_by
         if next_after:
             options[DEPENDENCIES] = Dependencies(next_after, attempt=attempt)
             options.pop(EXPIRES, None)

@@ -23,6 +23,8 @@ def task_of(state: ScheduleState, firing: Firing, now_ms: int) -> NewTask:
         key=firing.key,
         priority=schedule.priority,
         kind=schedule.kind,
+        tenant=schedule.tenant,
+        tags=schedule.tags,
         guarantee=schedule.guarantee,
         expires_s=max(1, left_ms) / 1000 if schedule.expires_ms else 0.0,
     )

@@ -9,6 +9,7 @@ from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.guarantees import parse_guarantee
 from quorate.cluster.values.log.topics import PRIORITIES
 from quorate.cluster.values.schedule import Misfire, Overlap, Schedule
+from quorate.cluster.values.tags import why_invalid_tags
 
 NAME_CHARACTERS_MAX = 200
 ARGUMENTS_BYTES_MAX = 4_000  # every node keeps them in memory, and they are part of the Raft log
@@ -49,6 +50,8 @@ def checked(schedule: Schedule) -> Schedule:
     ):
         if value not in known:
             raise Refused(f"schedule {name!r}: unknown {what} {value[:20]!r}: use one of {', '.join(known)}")
+    if reason := why_invalid_tags(schedule.tags):
+        raise Refused(f"schedule {name!r}: {reason}")
     if schedule.guarantee:
         parse_guarantee(schedule.guarantee)
     if len(schedule.arguments) > ARGUMENTS_BYTES_MAX:

@@ -8,12 +8,13 @@ from typing import Any, NamedTuple
 
 from quorate.cluster.node.schedules.schedule_check import ARGUMENTS_BYTES_MAX, NAME_CHARACTERS_MAX, TIME_MS_MAX
 from quorate.cluster.values.schedule import Schedule
+from quorate.cluster.values.tags import TAGS_MAX
 
 OPEN_MAX = 1000  # firings per schedule that are not stored yet; bounds the catch-up after a long outage
 AHEAD_MS_MAX = 600_000  # if a clock goes back by less, schedules wait for it, so that nothing fires twice
 TEXT_CHARACTERS_MAX = 300  # for any string without a limit of its own
 
-_TYPES = {"str": str, "int": int, "bytes": bytes}
+_TYPES = {"str": str, "int": int, "bytes": bytes, "tuple[str, ...]": tuple}
 _FIELD_TYPES = {field.name: _TYPES[str(field.type)] for field in fields(Schedule)}
 _DEFAULTS = [field.default for field in fields(Schedule)]
 # A stored row or command has at least this many fields of `Schedule`, as in format 1. Later fields are left off its end
@@ -98,12 +99,15 @@ def read_schedule(content: list[Any]) -> Schedule:
     """
     if len(content) < ORIGINAL_FIELD_COUNT or len(content) > len(_FIELD_TYPES):
         raise ValueError("malformed schedule, or one that a newer node wrote")
+    content = [tuple(value) if type(value) is list else value for value in content]
     if any(type(value) is not kind for value, kind in zip(content, _FIELD_TYPES.values(), strict=False)):
         raise ValueError("malformed schedule")
     schedule = Schedule(**dict(zip(_FIELD_TYPES, content, strict=False)))
     if not 0 < len(schedule.name) <= NAME_CHARACTERS_MAX or len(schedule.arguments) > ARGUMENTS_BYTES_MAX:
         raise ValueError("the name of a schedule is empty or too long, or its arguments are too large")
-    for value in content:
+    if len(schedule.tags) > TAGS_MAX or any(type(tag) is not str for tag in schedule.tags):
+        raise ValueError("malformed tags of a schedule")
+    for value in (*content, *schedule.tags):
         if isinstance(value, str) and len(value) > TEXT_CHARACTERS_MAX:
             raise ValueError(f"a text of a schedule has more than {TEXT_CHARACTERS_MAX} characters")
         if isinstance(value, int) and not 0 <= value <= TIME_MS_MAX:

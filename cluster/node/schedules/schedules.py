@@ -7,14 +7,16 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from quorate.cluster.node.limits.changes import ledger_errors
+from quorate.cluster.node.members import features
 from quorate.cluster.node.schedules.firing_task import call_of
 from quorate.cluster.node.schedules.schedule_check import checked
 from quorate.cluster.node.schedules.schedule_page import page_of
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable, add, change, fence_firings
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.values.errors import Refused
 from quorate.cluster.values.schedule import Schedule, cron_warnings
 from quorate.cluster.values.views import SchedulesPage
 from quorate.consensus import KeyService
@@ -28,7 +30,14 @@ _log = logging.getLogger(__name__)
 class Schedules:
     """The schedule calls of the API. Thread-safe. `scheduler.py` fires the schedules."""
 
-    def __init__(self, ledger: KeyService, table: SchedulesTable, submits: Submits) -> None:
+    def __init__(
+        self,
+        ledger: KeyService,
+        table: SchedulesTable,
+        submits: Submits,
+        older_than: Callable[[int], list[str]] = lambda _: [],
+    ) -> None:
+        self._older_than = older_than
         self._ledger = ledger
         self._table = table
         self._submits = submits
@@ -37,6 +46,8 @@ class Schedules:
         """Create or replace a schedule. Return False if an identical one exists."""
         validated = checked(schedule)
         self._submits.check(validated.handler, call_of(validated), validated.priority, validated.guarantee)
+        if (validated.tenant or validated.tags) and (old := self._older_than(features.SCHEDULE_TENANTS)):
+            raise Refused(f"a schedule can have a tenant or tags only when all nodes run 0.8: upgrade {', '.join(old)}")
         for warning in cron_warnings(validated.cron):
             _log.warning("cron_step_is_uneven name=%s: %s", validated.name, warning)
         command = add(validated, who or "unknown", is_replacing=is_replacing)

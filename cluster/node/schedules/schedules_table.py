@@ -65,16 +65,16 @@ class SchedulesTable:
         self._number = 0
         self._on_change = on_change
         self._schedules_max = schedules_max
-        self._has_rewound = False
+        self._needs_0_8 = False
 
     @property
     def snapshot_version(self) -> int:
-        """The version to write. Both have the same format, and 2 only records that a schedule has been rewound."""
-        return self.version if self._has_rewound else 1
+        """The version to write. 2 records that a schedule has been rewound, or has had a tenant or tags."""
+        return self.version if self._needs_0_8 else 1
 
     @property
     def protocol_min(self) -> int:
-        return features.SCHEDULE_REWINDS if self._has_rewound else 0
+        return max(features.SCHEDULE_REWINDS, features.SCHEDULE_TENANTS) if self._needs_0_8 else 0
 
     def states(self) -> dict[str, ScheduleState]:
         """Return a consistent copy of the states, by name."""
@@ -122,6 +122,7 @@ class SchedulesTable:
         if before is None:
             self._evict_if_full()
         self._number += 1
+        self._needs_0_8 |= bool(schedule.tenant or schedule.tags)
         # The fire times after `start_ms` are still to be decided. A recurring schedule starts now, whereas a one-time
         # schedule fires even if its time has passed.
         is_one_time = bool(schedule.at_ms)
@@ -176,7 +177,7 @@ class SchedulesTable:
 
     def _rewind(self, state: ScheduleState, now_ms: int) -> bool:
         """Continue from now, if a wrong clock has decided future fire times. Return whether it has."""
-        self._has_rewound = True
+        self._needs_0_8 = True
         if not is_ahead(state, now_ms):
             return False
         self._number += 1
@@ -257,7 +258,7 @@ class SchedulesTable:
         self._number = msgpack.unpackb(pieces[0]) if pieces else 0
         states = [read_state(row) for piece in pieces[1:] for row in msgpack.unpackb(piece)]
         self._states = {state.schedule.name: state for state in states}
-        self._has_rewound = version >= 2
+        self._needs_0_8 = version >= 2
         self._on_change()
 
 

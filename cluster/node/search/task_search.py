@@ -16,7 +16,7 @@ from quorate.cluster.kafka.queries.search_cursor import Cursor
 from quorate.cluster.node.delays.delay_lookup import is_record_replaced
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.queues.peer_queries import PeerQueries
-from quorate.cluster.node.queues.queue_messages import StoreHistory
+from quorate.cluster.node.queues.queue_messages import STORE_HISTORY_S, StoreHistory
 from quorate.cluster.node.search.matches import FINISHED, PAGE_TASKS_MAX, UNFINISHED, Matches
 from quorate.cluster.node.search.position import Position, Stage
 from quorate.cluster.node.task_status.tasks import NodeTasks
@@ -31,7 +31,7 @@ from quorate.cluster.values.views import SearchPage, TaskQuery
 from quorate.consensus import ConsensusError
 
 WITH_MATCHES_S = 0.5  # how long a request goes on if it has a match
-CATCH_UP_S = 0.5  # for the ledger, and for the other nodes to store their latest runs
+CATCH_UP_S = 0.5
 
 
 class _Page:
@@ -127,7 +127,7 @@ class TaskSearch:
     def _history(self, search: Search, position: Position, page: _Page) -> Position:
         search, rows = search.only([history_topic(self._settings.prefix)]), position.rows
         if (unread := position.unread(search.partitions)) is None:
-            self._peers.ask(StoreHistory(), CATCH_UP_S)  # the runs of the last second are still in the nodes' memory
+            self._peers.ask(StoreHistory(), STORE_HISTORY_S)  # the runs of the last second are still in memory
             unread = Cursor(search.bounds())
         for record in search.newest_first(unread):
             if page.matches.is_too_old(record):

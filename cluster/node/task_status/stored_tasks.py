@@ -13,10 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from confluent_kafka import OFFSET_BEGINNING
-
 from quorate.cluster.clocks import seconds_left
-from quorate.cluster.kafka.queries.lag import offsets_at
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.search import search_deadline
 from quorate.cluster.kafka.queries.search_cursor import Cursor, Step
@@ -72,8 +69,7 @@ class StoredTasks:
         with OpenRecords.of_cluster(self._kafka, self._prefix, seconds_left(deadline)) as stored:
             steps = _likeliest_first(stored.spans, missing)
             if with_committed:
-                starts = offsets_at(stored.search.consumer, list(steps[0]), OFFSET_BEGINNING, seconds_left(deadline))
-                steps.insert(1, {one: Span(starts[one], span.first) for one, span in steps[0].items()})
+                steps.insert(1, {one: Span(stored.begins[one], span.first) for one, span in steps[0].items()})
             cursor = Cursor(*steps)
             for _, messages, _ in stored.search.batches(cursor, deadline, is_strict=True):
                 for message in messages:

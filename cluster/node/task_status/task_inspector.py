@@ -35,7 +35,7 @@ from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history import TaskHistory
 from quorate.cluster.node.limits.limit_commands import Change, Kind
 from quorate.cluster.node.queues.peer_queries import PeerQueries
-from quorate.cluster.node.queues.queue_messages import Why
+from quorate.cluster.node.queues.queue_messages import STORE_HISTORY_S, StoreHistory, Why
 from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.task_status.jobs import Jobs
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
@@ -115,6 +115,8 @@ class TaskInspector:
         [status] = self._tasks.status([key], with_result=False, timeout_s=timeout_s / 3)
         facts = TaskFacts(status=status, now_ms=wall_clock_ms(), has_leader=self._context.ledger.leader() is not None)
         facts = self._with_dependencies(self._with_record(facts, deadline), deadline)
+        if status.state in (*IN_HISTORY, TaskState.DEAD):
+            self._peers.ask(StoreHistory(), STORE_HISTORY_S)
         runs = self._runs(key, facts.submitted_ms, deadline)
         envelope = facts.envelope
         if status.state is TaskState.DEAD and (dead := self._tasks.dead_records([key], deadline).get(key)):

@@ -244,6 +244,10 @@ class ExecutorProxy:
         answer = self._answer(lambda number: protocol.AskRunning(number, count)) if self._open else None
         return [] if answer is None else self._own(answer.running)
 
+    def ask_runners(self, reasons: int) -> Future[protocol.Reply] | None:
+        """Ask for the worker's processes and latest decisions. Return None for a worker of 0.7, which cannot tell."""
+        return self._ask(lambda number: protocol.AskRunners(number, reasons)) if self._revision else None
+
     def place(self, seq: int, handler: str, kind: str = "") -> TaskPlace:
         answer = self._answer(lambda number: protocol.AskPlace(number, seq, handler, kind))
         return (answer and answer.place) or TaskPlace()

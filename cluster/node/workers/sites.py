@@ -7,16 +7,19 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Mapping
+from concurrent.futures import wait
 from heapq import nlargest
 from typing import NamedTuple
 
 from quorate.cluster.node.flow.executor_flow import ExecutorFlow
 from quorate.cluster.node.flow.flow_thread import FlowThread
 from quorate.cluster.node.interfaces import AnyExecutor
+from quorate.cluster.node.workers.executor_proxy import ANSWER_S
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
 from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.reasons import Reason, deciding
+from quorate.cluster.values.workers.protocol import Reply
 from quorate.executor import Executor, HandlerRuns, Lane, LaneStatistics
 from quorate.executor.internal_api import RunningTask
 
@@ -76,6 +79,15 @@ class Sites:
     def longest(self, count: int) -> list[tuple[Site, RunningTask]]:
         running = ((site, task) for site in self._all() for task in site.executor.longest(count))
         return nlargest(count, running, key=lambda row: row[1].running_s)
+
+    def runners_of_workers(self, reasons: int) -> dict[str, Reply]:
+        """Return the processes and the latest scheduling decisions of each worker that answers in time."""
+        connected = (worker for worker in self.workers.connected if worker.is_connected)
+        asked = {answer: each.name for each in connected if (answer := each.executor.ask_runners(reasons))}
+        answered, _ = wait(asked, ANSWER_S)
+        return {
+            name: answer.result() for answer, name in asked.items() if answer in answered and not answer.cancelled()
+        }
 
     def lanes(self, own: Mapping[Lane, LaneStatistics]) -> Mapping[Lane, LaneStatistics]:
         return self.workers.totals.lanes_with(own, [each.load for each in self.workers.connected if each.is_connected])

@@ -57,6 +57,7 @@ ORDER = "order"  # the digest of the order key, a positive integer; tasks that s
 COST = "cost"  # the units that the task uses of weighted limits; omitted if it is 1
 REVISION = "revision"  # of a debounced task, which has one record per submit; only one revision runs
 FAILURES = "failures"  # in a retry, the number of failed attempts per retry rule
+REJECTED_BY = "rejected_by"  # in a retry, the digests of the workers' code that did not accept its arguments
 DEPENDENCIES = "dependencies"  # the options `after` and `run_if` of the submit (`values/dependencies.py`)
 DOOMED = "doomed"  # why the task must be dead-lettered without a run
 TRACE = "trace"  # the `traceparent` of the span that submitted it
@@ -151,6 +152,10 @@ def tags_of(options: Mapping[str, Any]) -> tuple[str, ...]:
 
 def hidden_of(options: Mapping[str, Any]) -> tuple[str, ...]:
     return _texts(options[HIDDEN]) if HIDDEN in options else ()
+
+
+def rejected_by_of(options: Mapping[str, Any]) -> tuple[str, ...]:
+    return _texts(options[REJECTED_BY]) if REJECTED_BY in options else ()
 
 
 def _texts(found: object) -> tuple[str, ...]:

@@ -19,7 +19,14 @@ import msgpack
 
 from quorate.cluster.values.dependencies import dependencies_of
 from quorate.cluster.values.errors import RecordError
-from quorate.cluster.values.formats.envelope import EXPIRES, FAILURES, Envelope, decode_envelope, tenant_of
+from quorate.cluster.values.formats.envelope import (
+    EXPIRES,
+    FAILURES,
+    Envelope,
+    decode_envelope,
+    rejected_by_of,
+    tenant_of,
+)
 from quorate.cluster.values.formats.unpacking import unpack
 from quorate.cluster.values.log.queues import OVERFLOW, UNREADABLE, QueueId
 from quorate.cluster.values.log.topics import DEFAULT_LANE, LANES, QUEUES
@@ -46,7 +53,7 @@ class RecordGroup(NamedTuple):
 @lru_cache(HEADERS_CACHED)
 def header_of(queue: QueueId) -> bytes:
     """Return the bytes that precede the envelope in each record of this queue."""
-    fields = msgpack.packb(queue)
+    fields = msgpack.packb(queue if queue.rejected_by else queue[:-1])
     return MAGIC + len(fields).to_bytes(2, "big") + bytes(fields)
 
 
@@ -62,7 +69,7 @@ def queue_of(envelope: Envelope, priority: str, lane: str) -> QueueId:
     # A retry has passed its dependencies, unless the attempt before it has named new ones.
     is_dependent = (found := dependencies_of(options)) is not None and envelope.after <= found.attempt
     traits = tenant_of(options), EXPIRES in options, call, bool(envelope.order), is_dependent
-    return QueueId(envelope.handler, envelope.kind, priority, lane, *traits)
+    return QueueId(envelope.handler, envelope.kind, priority, lane, *traits, rejected_by_of(options))
 
 
 def decode_queue(fields: Any) -> QueueId:
@@ -77,6 +84,8 @@ def decode_queue(fields: Any) -> QueueId:
         ):
             is_ordered, is_dependent = more[:1] == [True], more[1:2] == [True]  # these fields are optional
             queue = QueueId(handler, kind, priority, lane, tenant, expires, None, is_ordered, is_dependent)
+            if len(more) > 2 and type(more[2]) in (list, tuple) and more[2]:
+                queue = queue._replace(rejected_by=tuple(map(str, more[2])))
             match call:
                 case None:
                     return queue

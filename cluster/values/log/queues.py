@@ -30,6 +30,7 @@ class QueueId(NamedTuple):
             shape: the number of positional arguments and the names of the keyword arguments.
         ordered: Whether the tasks have an order key.
         dependent: Whether the tasks must first wait for others to finish.
+        rejected_by: The digests of the workers' code that has not accepted the tasks' arguments.
     """
 
     handler: str
@@ -41,6 +42,7 @@ class QueueId(NamedTuple):
     call: CallShape | None = None
     ordered: bool = False
     dependent: bool = False
+    rejected_by: tuple[str, ...] = ()
 
     def other_variant(self) -> QueueId:
         """Return the queue that differs from this one only in `expires`."""

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunnerView:
-    """One runner process of a node.
+    """One runner process of a node, or of a worker that is connected to it.
 
     Attributes:
         pid: Its process ID.
@@ -17,6 +17,7 @@ class RunnerView:
         running: The number of tasks that it is running.
         state: Its lifecycle state.
         rss_bytes: Its resident memory.
+        worker: The name of its worker, or empty if it is the node's own.
     """
 
     pid: int
@@ -26,6 +27,7 @@ class RunnerView:
     running: int
     state: str
     rss_bytes: int
+    worker: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,12 +118,14 @@ class ReasonView:
         subject: What it applies to.
         decision: What was decided.
         why: The rule that applied, with the measurements that triggered it.
+        worker: The name of the worker that made it, or empty for the node.
     """
 
     at_ms: int
     subject: str
     decision: str
     why: str
+    worker: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

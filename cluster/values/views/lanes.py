@@ -53,7 +53,7 @@ class LanesView:
     Attributes:
         node: The node's name.
         lanes: The load of each lane on this node.
-        runners: The node's runner processes.
+        runners: The runner processes of the node and of its workers.
         backlog: The cluster-wide backlog per lane.
         reasons: Recent scheduling decisions, newest last, if they were requested.
         backlog_ms: When `backlog` was read from Kafka, in milliseconds since the Unix epoch, or 0 if it has not been.

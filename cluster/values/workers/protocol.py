@@ -22,7 +22,7 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
-from quorate.executor import Label, Lane, Limits, Obstacle, Outcome, Progress, Task, TaskPlace
+from quorate.executor import Label, Lane, Limits, Obstacle, Outcome, Progress, Reason, RunnerStatistics, Task, TaskPlace
 from quorate.executor.internal_api import EDGES_S, PoolState, RunningTask
 
 PROTOCOL = 1
@@ -137,8 +137,8 @@ class Hello(_Message, frozen=True):
         digest: The digest of the worker's manifest.
         held: The number of `Held` messages that follow.
         interrupted: The keys of the latest runs that had started when a host stopped them.
-        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move`, `Echo`
-            and `Run.arguments_at`.
+        revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move`, `Echo`,
+            `AskRunners`, `Run.arguments_at` and `Task.tags`.
         session: The session of its latest `Welcome`. Only that one is renewed before the next `Welcome`.
     """
 
@@ -207,6 +207,8 @@ class Reply(_Message, frozen=True):
     running: list[RunningTask] = []
     use: dict[str, tuple[Count, Count]] = {}
     place: TaskPlace | None = None
+    runners: list[RunnerStatistics] = []
+    reasons: list[Reason] = []  # their `at_s` counts back from the reply
 
 
 class Leaving(_Message, frozen=True):
@@ -319,7 +321,14 @@ class AskPlace(_Message, frozen=True):
     kind: str
 
 
-Question = AskRunning | AskUse | AskPlace
+class AskRunners(_Message, frozen=True):
+    """Asks for the worker's processes, and for this many of its latest scheduling decisions."""
+
+    number: int
+    reasons: Count
+
+
+Question = AskRunning | AskUse | AskPlace | AskRunners
 FromWorker = Hello | Held | Declarations | Report | Beat | Echo | Reply | Leaving | Goodbye | Received
 ToWorker = (
     NeedManifest

@@ -19,6 +19,7 @@ from quorate.executor.engine.message_dispatch import MessageDispatch
 from quorate.executor.engine.source_changes import SourceChanges
 from quorate.executor.engine.source_versions import SourceVersions
 from quorate.executor.errors import ExecutorError, HandlerError
+from quorate.executor.handlers.code_identity import CODE
 from quorate.executor.handlers.declaration import Handler
 from quorate.executor.handlers.source import Kind, Source
 from quorate.executor.rpc import workers_pb2 as pb
@@ -165,7 +166,9 @@ def source_for_handlers(handlers: tuple[Handler, ...]) -> Source:
 def source_name_of(handlers: Iterable[Handler]) -> str:
     parts = _source_parts(handlers)
     digest = hashlib.sha256("\n".join(parts).encode()).hexdigest()[:6]
-    shown = ", ".join(parts[:NAMES_SHOWN_MAX]) + (", .." if len(parts) > NAMES_SHOWN_MAX else "")
+    shown = ", ".join(part.partition(CODE)[0] for part in parts[:NAMES_SHOWN_MAX]) + (
+        ", .." if len(parts) > NAMES_SHOWN_MAX else ""
+    )
     return f"workers {digest} ({shown})"
 
 

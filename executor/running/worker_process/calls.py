@@ -54,6 +54,7 @@ from quorate.executor.values.encoding.payload import (
 from quorate.executor.values.encoding.time_zones import split_zones
 from quorate.executor.values.task import Fault, Status
 from quorate.executor.values.text.printable import utf8_safe
+from quorate.executor.values.typed_values.mismatch import Mismatch
 
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
@@ -69,6 +70,17 @@ Interrupt = type[TimeLimitExceeded | TaskCancelled | ShutdownInterrupt]  # raise
 
 class InvalidCall(Exception):
     """The call cannot be made. The message becomes the task's error."""
+
+
+class UnfitArgument(InvalidCall):
+    """An argument does not fit its annotation in this version of the handler.
+
+    If the caller passed a model, a version with the caller's class accepts it. Plain data may just be wrong.
+    """
+
+    def __init__(self, message: str, *, has_model: bool) -> None:
+        super().__init__(message)
+        self.has_model = has_model
 
 
 class UnknownHandler(InvalidCall):
@@ -170,6 +182,8 @@ class HandlerCall:
             args, kwargs, typed = decode_call(encoded)  # `typed` lists the arguments that held a dataclass or model
             if typed or self.types.converts_all:
                 self.types.convert(args, kwargs, typed)
+        except Mismatch as error:
+            raise UnfitArgument(f"PayloadError: {error}", has_model=bool(typed)) from None
         except PayloadError as error:
             raise InvalidCall(f"PayloadError: {error}") from None
         return args, kwargs
@@ -310,6 +324,8 @@ def describe_failure(
             return Status.CANCELLED, str(error), None, None
         case UnknownHandler():  # another node, or a newer worker, may know it
             return Status.UNKNOWN_HANDLER, _error_text(str(error)), None, None
+        case UnfitArgument():
+            return Status.FAILED, _error_text(str(error)), None, Fault((MISFIT,), is_final=not error.has_model)
         case InvalidCall():
             return Status.FAILED, _error_text(str(error)), None, _NO_RETRY
     mismatch = call.mismatch(error, encoded) if call is not None else None

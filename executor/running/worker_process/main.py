@@ -32,8 +32,10 @@ from typing import Any, NamedTuple
 import msgpack
 
 from quorate.executor.errors import HandlerLoadError
+from quorate.executor.handlers.code_identity import code_digest, with_code
 from quorate.executor.handlers.hooks import start_hooks, stop_hooks
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
+from quorate.executor.handlers.source import IDENTIFY_CODE
 from quorate.executor.running.ipc.frames import FRAME_BYTES_MAX, PROTOCOL
 from quorate.executor.running.ipc.slot_table import TABLE_BYTES, SlotTable
 from quorate.executor.running.ipc.worker_spec import WorkerSpec
@@ -66,12 +68,14 @@ LOAD_ERROR_SEND_S = 1.0  # time to send the error message if the handlers cannot
 class Preloaded(NamedTuple):
     """What a preloader has set up for the workers that it forks.
 
-    `declarations` is valid while the process has the `registered` handlers. A start hook may declare others.
+    `declarations` is valid while the process has the `registered` handlers. A start hook may declare others. `code`
+    is the digest of the application's code, or empty.
     """
 
     output: Output
     handlers: Mapping[str, RegisteredHandler]
     registered: list[RegisteredHandler]
+    code: str
     declarations: bytes
 
 
@@ -80,12 +84,18 @@ def preload(spec: WorkerSpec) -> Preloaded:
     output = _prepare(spec)
     handlers = load(spec.source)
     close_connections()  # the workers must not share them
-    return Preloaded(output, handlers, list(registered().values()), _encode_declarations(handlers))
+    code = _code(spec, handlers)
+    return Preloaded(output, handlers, list(registered().values()), code, _encode_declarations(handlers, code))
 
 
-def _encode_declarations(handlers: Mapping[str, RegisteredHandler]) -> bytes:
+def _code(spec: WorkerSpec, handlers: Mapping[str, RegisteredHandler]) -> str:
+    is_wanted = IDENTIFY_CODE in spec.source.options
+    return code_digest(each.declaration.module for each in handlers.values()) if is_wanted else ""
+
+
+def _encode_declarations(handlers: Mapping[str, RegisteredHandler], code: str) -> bytes:
     """Encode the declarations for the hello. Raises `HandlerLoadError` if they do not fit in it."""
-    encoded: bytes = msgpack.packb([each.declaration.to_fields() for each in handlers.values()])
+    encoded: bytes = msgpack.packb([with_code(each.declaration, code).to_fields() for each in handlers.values()])
     if len(encoded) > DECLARATIONS_BYTES_MAX:
         raise HandlerLoadError(
             f"the declarations of {len(handlers):,} handlers take {len(encoded):,} bytes, but the limit is "
@@ -126,6 +136,7 @@ def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
     saved_modules = None if spec.modules_fd is None else SavedModules(spec.modules_fd)
     try:
         handlers = load(spec.source) if preloaded is None else preloaded.handlers
+        code = _code(spec, handlers) if preloaded is None else preloaded.code
         task_log.install()
         services = WorkerServices(
             data_socket=data,
@@ -151,7 +162,7 @@ def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
         if preloaded is not None and preloaded.registered == list(registered().values()):
             declared = preloaded.declarations
         else:
-            declared = _encode_declarations(handlers)
+            declared = _encode_declarations(handlers, code)
     except HandlerLoadError as error:
         side_thread.post_and_wait(["refused", utf8_safe(str(error))], LOAD_ERROR_SEND_S)
         return 1

@@ -90,14 +90,17 @@ def convert(value: object, annotation: object, /) -> Any:
         PayloadError: The value does not fit the annotation. The message names the position of the wrong part.
     """
     require_bounded(value, "value")
-    return convert_at("value", value, annotation, Converter())
+    try:
+        return convert_at("value", value, annotation, Converter())
+    except Mismatch as error:
+        raise PayloadError(str(error)) from None
 
 
 def convert_at(path: str, value: object, annotation: object, converter: Converter) -> Any:
-    """Like `convert`, with `path` as the value's name in errors."""
+    """Like `convert`, with `path` as the value's name in errors. Raises `Mismatch` if the value does not fit."""
     try:
         return converter.convert(value, annotation, path)
-    except (Mismatch, Unresolved) as error:
+    except Unresolved as error:
         raise PayloadError(str(error)) from None
     except RecursionError:
         raise PayloadError(f"{path} is nested too deeply; flatten it") from None

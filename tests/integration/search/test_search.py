@@ -130,6 +130,15 @@ def test_subtasks_inherit_tags_and_name_their_parents(client, order):
     assert client.explain(first.key).description.parent == 0
 
 
+def test_a_schedule_gives_its_tasks_a_tenant_and_tags(client, order):
+    options = {"cron": "0 2 1 1 *", "tenant": f"t{order}", "tags": ["nightly"]}
+    assert client.schedules.add(f"nightly:{order}", "ship", (order, 0), **options)
+    assert not client.schedules.add(f"nightly:{order}", "ship", (order, 0), **options)
+    task = client.schedules.run(f"nightly:{order}")
+    assert task.result(WITHIN_S) == ["nightly"]
+    assert keys(client, f"tenant:t{order} tag:nightly") == [task.key]
+
+
 def test_a_batch_handler_is_no_parent(client, order):
     client.options(tags=["one of many"]).submit("ship_together", order).result(WITHIN_S)
     [subtask] = found(client, f"{order} handler:confirm")

@@ -22,7 +22,6 @@ METHODS = {
     "outbox run": ["Outbox.relay"],
     "outbox list": ["Outbox.refused"],
     "outbox sql": ["Outbox.table_sql"],
-    "search": ["Client.search"],
     "tasks": ["Client.history"],
     "dead list": ["Client.dead"],
     "dead show": ["Client.dead"],

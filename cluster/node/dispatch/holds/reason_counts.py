@@ -101,4 +101,4 @@ class ReasonCounts:
 
 
 def _without_tenant(queue: QueueId) -> Hashable:
-    return queue.handler, queue.kind, queue.call
+    return queue.handler, queue.kind, queue.call, queue.rejected_by

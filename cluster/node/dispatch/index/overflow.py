@@ -19,7 +19,7 @@ UNSERVED_MAX = 400  # for each overflow
 
 
 def overflow_of(queue: QueueId) -> QueueId:
-    return QueueId(*queue[:4], OVERFLOW, *queue[5:])
+    return queue._replace(tenant=OVERFLOW)
 
 
 def may_overflow(queue: QueueId) -> bool:

@@ -23,19 +23,8 @@ from quorate.outbox import Outbox
 DEFINED: dict[str, Any] = {one.name: one.default for one in TASK_OPTIONS}
 OF_CALLERS = {"at" if name == "at_ms" else name for name in DEFINED} | {"unique_scope"}
 OF_ONE_TASK = {"unique", "unique_for_s"}
-UNSCHEDULED = {
-    "unique_scope",
-    "tenant",
-    "order_key",
-    "cost",
-    "debounce_key",
-    "max_delay_s",
-    "after",
-    "run_if",
-    "alias",
-    "tags",
-}
-APART = {"priority", *UNSCHEDULED}  # may be arguments of a handler, so `options` takes them
+UNSCHEDULED = {"unique_scope", "order_key", "cost", "debounce_key", "max_delay_s", "after", "run_if", "alias"}
+APART = {"priority", "tenant", "tags", *UNSCHEDULED}  # may be arguments of a handler, so `options` takes them
 OF_TIME = {"delay_s", "at", "when_due"}  # a schedule has times of its own
 
 
@@ -87,8 +76,8 @@ def test_a_schedule_takes_a_function_and_refuses_other_options() -> None:
     def scheduled_by_function() -> None: ...
 
     assert new_schedule("n", scheduled_by_function, cron="@daily").handler == "scheduled_by_function"
-    with pytest.raises(Refused, match="a schedule has no option 'tenant'; its options are cron, "):
-        new_schedule("n", "h", cron="@daily", tenant="acme")
+    with pytest.raises(Refused, match="a schedule has no option 'alias'; its options are cron, "):
+        new_schedule("n", "h", cron="@daily", alias="a")
 
 
 def test_a_cost_in_json_may_be_written_as_a_float_but_not_as_a_string() -> None:

@@ -66,8 +66,6 @@ def test_with_convert_json_arrives_as_the_annotated_types(client: testing.Memory
 @pytest.mark.parametrize(
     ("name", "args", "text"),
     [
-        ("typed_ship", [Bill(orders=[])], "order: Order has no field 'orders'"),
-        ("typed_pay", [Bill(orders=[])], "order: Order has no field 'orders'"),
         ("typed_json", [{"number": "7"}], "order.number: expected int, but got '7'"),
         ("typed_unannotated", [ORDER], "the parameter has no annotation"),
         ("typed_ship", [ORDER, None, ORDER], "an annotation of the parameter 'log' cannot be resolved"),
@@ -79,6 +77,13 @@ def test_a_value_that_does_not_fit_fails_without_retries(
     with pytest.raises(TaskDead, match=text):
         client.submit(name, *args).result()
     assert [len(one.attempts) for page in client.dead(DeadFilter()) for one in page.tasks] == [1]
+
+
+@pytest.mark.parametrize("name", ["typed_ship", "typed_pay"])
+def test_a_model_that_does_not_fit_waits_for_other_code(client: testing.MemoryClient, name: str) -> None:
+    task = client.submit(name, Bill(orders=[]))
+    assert "Order has no field 'orders'" in client.explain(task.key).runs[-1].error
+    assert client.explain(task.key).runs[-1].state == "failed"
 
 
 def test_a_check_receives_what_its_handler_receives() -> None:

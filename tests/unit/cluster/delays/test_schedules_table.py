@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+import msgpack
 import pytest
 from pydantic import BaseModel
 
@@ -145,7 +146,7 @@ def test_what_an_older_version_wrote_is_read_and_what_says_nothing_new_it_can_re
     expiring = replace(HOURLY, expires_ms=5)
     assert read_schedule(schedule_row(expiring)) == expiring
     with pytest.raises(ValueError, match="a newer node wrote"):
-        read_schedule([*schedule_row(expiring), "more"])
+        read_schedule([*schedule_row(replace(HOURLY, tags=("a",))), "more"])
 
 
 def test_who_replaces_the_arguments_only_loses_no_firing_and_has_none_again(table: Table) -> None:
@@ -158,6 +159,15 @@ def test_who_replaces_the_arguments_only_loses_no_firing_and_has_none_again(tabl
     assert (
         (after.added_ms, after.decided_through_ms) == (before.added_ms, before.decided_through_ms) == (1000, 3_601_000)
     )
+
+
+def test_a_schedule_with_a_tenant_and_tags_is_restored_and_keeps_older_nodes_out(table: Table) -> None:
+    assert table.protocol_min == 0
+    tagged = replace(HOURLY, name="acme", tenant="acme", tags=("nightly",))
+    table.do(msgpack.unpackb(msgpack.packb(add(tagged, "me", is_replacing=False))))
+    copy = SchedulesTable()
+    copy.load(list(table.freeze()), table.snapshot_version)
+    assert (copy.get("acme").schedule, copy.protocol_min) == (tagged, 7)
 
 
 def test_a_schedule_that_a_wrong_clock_has_moved_days_ahead_is_rewound(table: Table) -> None:

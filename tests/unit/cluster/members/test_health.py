@@ -32,9 +32,14 @@ def node(name: str, *others: str, leads: bool = False, ready: bool = True, **cou
         high_water=1,
         state_hash="",
         kafka="k:1",
+        handlers=("mail",),
         peers=tuple(PeerView(name=other, peer=f"{other}:1", api="", connected=True) for other in others),
         counters=counters,
     )
+
+
+def test_a_cluster_without_workers_or_handlers_says_so() -> None:
+    assert health([replace(node("a", leads=True), handlers=())]).sentences[1].startswith("no worker is connected")
 
 
 def test_a_cluster_is_well_when_all_are_ready_one_leads_and_no_key_is_in_doubt() -> None:

@@ -182,6 +182,7 @@ TO_WORKER = [
     p.AskRunning(number=1, count=2),
     p.AskUse(number=1, handlers=["send"]),
     p.AskPlace(number=1, key=2, handler="send", kind="bulk"),
+    p.AskRunners(number=1, reasons=2),
     p.Move(api="node:1"),
     p.Received(total_bytes=1),
 ]
