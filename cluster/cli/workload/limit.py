@@ -21,6 +21,7 @@ from quorate.cluster.cli.terminal import echo, print_either, print_json
 from quorate.cluster.client.client import Client
 from quorate.cluster.values.configuration.durations import parse_duration
 from quorate.cluster.values.errors import Refused
+from quorate.cluster.values.limit_subjects import handler_in, named_limit_warning
 from quorate.cluster.values.views import ChangeView, LimitsView, NamedLimitView
 
 HISTORY_SHOWN = 20
@@ -109,8 +110,7 @@ def set_limit(
     """
     number = _limit_value(subject, value)
     view = client.set_limit(subject, number, who=who)
-    _warn_if_unknown(client, subject)
-    _warn_if_undeclared(view, subject, "value")
+    _warn_about_subject(client, view, subject, "value")
     is_cluster_wide = subject.startswith(("total:", "rate:", "tenant:", "limit:"))
     scope = "" if is_cluster_wide else " on every node"
     print_either(json_output, asdict(view), f"{subject} is set to {number}{rate_unit(subject, view.named)}{scope}")
@@ -155,9 +155,7 @@ def pause(
     Running tasks finish. New tasks are still accepted, and wait until `quorate resume`.
     """
     view = client.pause(subject, for_s=None if duration is None else parse_duration(duration, "--for"), who=who)
-    if not subject.startswith("tenant:"):  # here it names a tenant, not a handler
-        _warn_if_unknown(client, subject)
-    _warn_if_undeclared(view, subject, "pause")
+    _warn_about_subject(client, view, subject, "pause")
     ends_ms = [each.until_ms for each in view.paused if each.subject == subject]
     if duration is not None and not ends_ms:
         print_either(json_output, asdict(view), f"the pause of {subject} has already ended")
@@ -210,21 +208,12 @@ def _limit_value(subject: str, text: str) -> int:
     raise Refused(f"{subject} cannot be set to {text[:40]!r}: give a whole number")
 
 
-def _warn_if_unknown(client: Client, subject: str) -> None:
-    """Warn if the subject names a handler that no node has."""
-    kind, _, name = subject.partition(":")
-    if kind in ("handler", "total", "rate", "tenant"):
-        warn_if_unknown(client, name)
-
-
-def _warn_if_undeclared(view: LimitsView, subject: str, change: str) -> None:
-    """Warn if the subject names a limit that no handler declares, or a tenant for a limit of another scope."""
-    name, has_tenant, _ = subject.partition("/")
-    scopes = {each.scope for each in view.named if each.subject == name}
-    if name.startswith("limit:") and not scopes:
-        echo(f"no handler declares {name} now; the {change} applies when one does", err=True)
-    elif has_tenant and scopes and "tenant" not in scopes:
-        echo(f'{name} does not have scope="tenant", so a {change} for one tenant has no effect', err=True)
+def _warn_about_subject(client: Client, view: LimitsView, subject: str, change: str) -> None:
+    """Warn if the subject names a handler or a limit that is not deployed. `change` is "value" or "pause"."""
+    if handler := handler_in(subject, is_limit=change == "value"):
+        warn_if_unknown(client, handler)
+    if warning := named_limit_warning(subject, view.named, change):
+        echo(warning, err=True)
 
 
 def rate_unit(subject: str, named: Sequence[NamedLimitView]) -> str:
