@@ -74,6 +74,23 @@ class QueueApi:
         """
         return self._components.delayed.page(handler, limit, timeout_s)
 
+    def search_delayed(self, handler: str, error: str, *, limit: int, timeout_s: float) -> DelayedPage:
+        """List tasks that are not due yet, for this node's web UI.
+
+        Args:
+            handler: A handler name, or an empty string for all handlers.
+            error: A case-insensitive substring of the last error or its traceback, or an empty string.
+            limit: Maximum number of tasks. Unlike in `delayed`, it need not fit into one message.
+            timeout_s: Deadline in seconds.
+
+        Returns:
+            The tasks, as from `delayed`.
+
+        Raises:
+            Unavailable: Kafka did not respond in time.
+        """
+        return self._components.delayed.search(handler, error, limit, timeout_s)
+
     def run_now(self, keys: Sequence[int], *, who: str, timeout_s: float) -> list[RunNowView]:
         """Make delayed tasks and retries due immediately.
 

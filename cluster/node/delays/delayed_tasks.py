@@ -14,19 +14,25 @@ Both facts are looked up in the ledger through this node's `KeyService`.
 from __future__ import annotations
 
 import time
+from collections import defaultdict
 from collections.abc import Callable, Generator, Iterable, Iterator
+from contextlib import suppress
 from typing import NamedTuple
 
+from pyroaring import BitMap64
+
+from quorate.cluster.kafka.consuming.consumers import record_position
 from quorate.cluster.kafka.queries.open_records import OpenRecords
 from quorate.cluster.kafka.queries.search import SEARCH_MAX_S, Row, row_of, search_deadline
 from quorate.cluster.node.dependencies.job_graph import packed_dependencies
 from quorate.cluster.node.descriptions import describe
 from quorate.cluster.node.queues.unfinished_pages import FirstTasks, Query, state_until_due
-from quorate.cluster.node.retries.retry_record import last_error
+from quorate.cluster.node.retries.retry_record import last_error, last_traceback
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
 from quorate.cluster.values.errors import RecordError
 from quorate.cluster.values.formats.delayed_record import Delayed, RecordId, decode_delayed, record_id
 from quorate.cluster.values.formats.envelope import Envelope, decode_envelope, decode_key, tenant_of
+from quorate.cluster.values.log.records import PartitionId
 from quorate.cluster.values.views import DelayedPage, DelayedView, UnfinishedPage
 from quorate.consensus import KeyService
 
@@ -52,20 +58,22 @@ class DelayedTasks:
         self._prefix = prefix
 
     def page(self, handler: str, limit: int, timeout_s: float) -> DelayedPage:
+        """Return the result of `search` for one response of the API."""
+        return self.search(handler, "", min(limit, TASKS_MAX), timeout_s)
+
+    def search(self, handler: str, error: str, limit: int, timeout_s: float) -> DelayedPage:
         """Return the `limit` tasks that are due soonest, including retries, and the number that were found.
 
-        An empty `handler` matches all handlers. Raises `Unavailable`.
+        `error` is a case-insensitive substring of the last error or its traceback. An empty `handler` or `error` matches
+        all tasks. Raises `Unavailable`.
         """
         deadline, found = search_deadline(timeout_s), dict[int, DelayedView]()
         with OpenRecords.of_tiers(self._kafka, self._prefix, timeout_s) as tiers:
             for tasks in self._scan(tiers, deadline):
-                found.update((one.key, _view(one)) for one in tasks if handler in ("", one.envelope.handler))
+                found.update((one.key, _view(one)) for one in tasks if _matches(one.envelope, handler, error))
         soonest = sorted(found.values(), key=lambda one: one.due_ms)
         return DelayedPage(
-            tasks=tuple(soonest[: min(limit, TASKS_MAX)]),
-            count=len(soonest),
-            looked=tiers.records_read,
-            total=tiers.total,
+            tasks=tuple(soonest[:limit]), count=len(soonest), looked=tiers.records_read, total=tiers.total
         )
 
     def unfinished(self, query: Query, timeout_s: float) -> UnfinishedPage:
@@ -90,6 +98,26 @@ class DelayedTasks:
             for _, records in tiers.batches():
                 yield {one.key: one.envelope for one in self._waiting_tasks(map(row_of, records))}
 
+    def obsolete_offsets(self) -> dict[PartitionId, BitMap64]:
+        """Return the offsets of the obsolete records among the first `RECORDS_MAX`. Raises `Unavailable`."""
+        found = defaultdict[PartitionId, BitMap64](BitMap64)
+        with OpenRecords.of_tiers(self._kafka, self._prefix, SEARCH_MAX_S) as tiers:
+            for _, messages in tiers.batches(search_deadline(SEARCH_MAX_S)):
+                for message in messages:
+                    if self._is_obsolete(row_of(message)):
+                        topic, number, offset = record_position(message)
+                        found[topic, number].add(offset)
+                if tiers.records_read >= RECORDS_MAX:
+                    break
+        return dict(found)
+
+    def _is_obsolete(self, record: Row) -> bool:
+        _, _, raw_key, value = record
+        with suppress(RecordError):
+            key = decode_key(raw_key)
+            return self._ledger.outcome(key) is not None or self._is_replaced(record_id(key, decode_delayed(value)))
+        return False
+
     def _scan(self, tiers: OpenRecords, deadline: float) -> Iterator[list[_DelayedTask]]:
         """Yield the tasks that are not due in batches, until all are read or a limit is reached."""
         for _, records in tiers.batches(deadline):
@@ -111,6 +139,12 @@ class DelayedTasks:
                 continue  # it goes to the dead-letter queue when it is due
         executed = self._ledger.executed([one.key for one in found])
         return [one for one, is_executed in zip(found, executed, strict=True) if not is_executed]
+
+
+def _matches(envelope: Envelope, handler: str, error: str) -> bool:
+    return handler in ("", envelope.handler) and (
+        not error or error.casefold() in f"{last_error(envelope)}\n{last_traceback(envelope)}".casefold()
+    )
 
 
 def _view(task: _DelayedTask) -> DelayedView:

@@ -68,7 +68,9 @@ class BackgroundParts:
         )
         self.lost_dependencies = LostDependencies(local, running.flow, running.results, kafka.audit)
         watch.on_replaced.append(self.lost_dependencies.topics_replaced)
-        self.topic_chores = TopicChores(local, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies)
+        self.topic_chores = TopicChores(
+            local, settled, kafka.ownership, watch, kafka.audit, self.lost_dependencies, components.delayed
+        )
         # Obtains this node's shares of the handlers' cluster-wide concurrency and rate limits.
         self.limit_shares = SharedTotals(limits.own, ledger, executor, running.flow.own, failed=local.failed)
         self.purged_delays = PurgedDelays(local, api.delay_lookup, components.delayed, api.cancelled_records.record)

@@ -11,12 +11,15 @@ topics.
 from __future__ import annotations
 
 import logging
+import time
 from contextlib import suppress
 
 from quorate.cluster.kafka.queries.lag import LagReader
 from quorate.cluster.kafka.topics.topic_admin import add_partitions
 from quorate.cluster.kafka.topics.topic_watch import TopicFollower, TopicWatch
 from quorate.cluster.node.dead_letters.settled_records import SettledRecords
+from quorate.cluster.node.delays.delay_count import DelayCount
+from quorate.cluster.node.delays.delayed_tasks import DelayedTasks
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.recovery.topics_owner import TopicOwnership
 from quorate.cluster.node.topics.deletion_audit import DeletionAudit
@@ -37,7 +40,7 @@ _log = logging.getLogger(__name__)
 class TopicChores(WatchedThread):
     """The `topic-chores` thread.
 
-    `delayed` is the number of records in the delay tiers, or None unless this node leads and Kafka responds.
+    `delayed` is the number of tasks in the delay tiers, or None unless this node leads and Kafka responds.
     """
 
     def __init__(
@@ -48,6 +51,7 @@ class TopicChores(WatchedThread):
         watch: TopicWatch,
         audit: DeletionAudit,
         lost_dependencies: LostDependencies,
+        delayed_tasks: DelayedTasks,
     ) -> None:
         self._settings = context.settings
         self._ledger = context.ledger
@@ -57,6 +61,7 @@ class TopicChores(WatchedThread):
         self._lost_orders = LostOrders(context.settings, context.ledger, context.orders, watch)
         self._lost_dependencies = lost_dependencies
         self._audit = audit
+        self._delayed_tasks = delayed_tasks
         self._review = TopicReview(context.settings, watch.problems)
         self._requested_partitions = PARTITIONS  # the most that this node has requested for the task topic
         self.delayed: int | None = None
@@ -101,6 +106,17 @@ class TopicChores(WatchedThread):
     def _is_leader(self) -> bool:
         return self._ledger.leader() == self._settings.listen
 
+    def _count_delayed(self, lag: LagReader, count: DelayCount) -> int:
+        """Return the number of delayed tasks. Raises `Unavailable`."""
+        if not any(lag.read().values()):
+            return 0
+        version = lag.ends, self._ledger.statistics().executed_count
+        if count.needs_scan(version, time.monotonic()):
+            cpu_before_s = time.thread_time()
+            obsolete = self._delayed_tasks.obsolete_offsets()
+            count.scanned(obsolete, version, time.monotonic(), time.thread_time() - cpu_before_s)
+        return count.tasks(lag.open, lag.ends)
+
     def _run_as_leader(self) -> None:
         prefix = self._settings.prefix
         lag = LagReader(
@@ -109,13 +125,14 @@ class TopicChores(WatchedThread):
             list(delay_topics(prefix)),
             self._ownership.heartbeat.client,
         )
+        count = DelayCount()
         try:
             while self._is_leader() and not (self.stopping.is_set() or self._follower.is_outdated):
                 self._ownership.update()
                 self._add_partitions()
                 self._check_topics()
                 try:
-                    self.delayed = sum(lag.read().values())
+                    self.delayed = self._count_delayed(lag, count)
                     self._settled.sweep()  # deletes the old dead-letter records that are no longer needed
                 except Unavailable as error:
                     self.delayed = None

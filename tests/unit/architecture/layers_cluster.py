@@ -43,7 +43,7 @@ NODE_CORES = {  # by feature; its other modules are the shell
     "broadcasts": "exchange listeners peer_links",
     "cancels": "cancel_answer cancelled_tasks cancels_table recent_runs",
     "dead_letters": "bulk_settlement dead_search settled_dead",
-    "delays": "clock_watch delay_flow delay_instructions due_heap due_runs key_index",
+    "delays": "clock_watch delay_count delay_flow delay_instructions due_heap due_runs key_index",
     "handlers": "label_changes labels_table",
     "history": "history_search",
     "lifecycle": (
