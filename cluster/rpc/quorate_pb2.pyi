@@ -359,7 +359,7 @@ class PeerView(_message.Message):
     def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., connected: _Optional[bool] = ..., round_trip_ms: _Optional[float] = ...) -> None: ...
 
 class ViewResponse(_message.Message):
-    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "problems", "start_errors", "disconnected_handlers", "workers", "cluster_id")
+    __slots__ = ("name", "peer", "api", "pid", "version", "ready", "leader", "is_leader", "term", "session", "executed", "high_water", "state_hash", "kafka", "worker_pids", "handlers", "lanes", "peers", "counters", "certificate_ends", "drain", "why_not_ready", "ledger_lost_ms", "problems", "start_errors", "disconnected_handlers", "workers", "cluster_id", "lost_workers")
     class CountersEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -395,6 +395,7 @@ class ViewResponse(_message.Message):
     DISCONNECTED_HANDLERS_FIELD_NUMBER: _ClassVar[int]
     WORKERS_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
+    LOST_WORKERS_FIELD_NUMBER: _ClassVar[int]
     name: str
     peer: str
     api: str
@@ -423,7 +424,20 @@ class ViewResponse(_message.Message):
     disconnected_handlers: _containers.RepeatedScalarFieldContainer[str]
     workers: _containers.RepeatedCompositeFieldContainer[WorkerView]
     cluster_id: str
-    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ..., cluster_id: _Optional[str] = ...) -> None: ...
+    lost_workers: _containers.RepeatedCompositeFieldContainer[LostWorkerView]
+    def __init__(self, name: _Optional[str] = ..., peer: _Optional[str] = ..., api: _Optional[str] = ..., pid: _Optional[int] = ..., version: _Optional[str] = ..., ready: _Optional[bool] = ..., leader: _Optional[str] = ..., is_leader: _Optional[bool] = ..., term: _Optional[int] = ..., session: _Optional[int] = ..., executed: _Optional[int] = ..., high_water: _Optional[int] = ..., state_hash: _Optional[str] = ..., kafka: _Optional[str] = ..., worker_pids: _Optional[_Iterable[int]] = ..., handlers: _Optional[_Iterable[str]] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., peers: _Optional[_Iterable[_Union[PeerView, _Mapping]]] = ..., counters: _Optional[_Mapping[str, int]] = ..., certificate_ends: _Optional[str] = ..., drain: _Optional[str] = ..., why_not_ready: _Optional[str] = ..., ledger_lost_ms: _Optional[int] = ..., problems: _Optional[_Iterable[_Union[ProblemView, _Mapping]]] = ..., start_errors: _Optional[_Iterable[str]] = ..., disconnected_handlers: _Optional[_Iterable[str]] = ..., workers: _Optional[_Iterable[_Union[WorkerView, _Mapping]]] = ..., cluster_id: _Optional[str] = ..., lost_workers: _Optional[_Iterable[_Union[LostWorkerView, _Mapping]]] = ...) -> None: ...
+
+class LostWorkerView(_message.Message):
+    __slots__ = ("name", "session", "lost_ms", "tasks")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    LOST_MS_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    session: int
+    lost_ms: int
+    tasks: int
+    def __init__(self, name: _Optional[str] = ..., session: _Optional[int] = ..., lost_ms: _Optional[int] = ..., tasks: _Optional[int] = ...) -> None: ...
 
 class ProblemView(_message.Message):
     __slots__ = ("about", "action", "reason", "sentence", "is_wrong")
@@ -705,18 +719,20 @@ class LanesResponse(_message.Message):
     def __init__(self, node: _Optional[str] = ..., lanes: _Optional[_Iterable[_Union[LaneView, _Mapping]]] = ..., runners: _Optional[_Iterable[_Union[RunnerView, _Mapping]]] = ..., backlog: _Optional[_Iterable[_Union[BacklogView, _Mapping]]] = ..., reasons: _Optional[_Iterable[_Union[ReasonView, _Mapping]]] = ..., backlog_ms: _Optional[int] = ..., longest: _Optional[_Iterable[_Union[RunningView, _Mapping]]] = ...) -> None: ...
 
 class RunningView(_message.Message):
-    __slots__ = ("key", "handler", "kind", "lane", "running_s")
+    __slots__ = ("key", "handler", "kind", "lane", "running_s", "worker")
     KEY_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     LANE_FIELD_NUMBER: _ClassVar[int]
     RUNNING_S_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
     key: int
     handler: str
     kind: str
     lane: str
     running_s: float
-    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., lane: _Optional[str] = ..., running_s: _Optional[float] = ...) -> None: ...
+    worker: str
+    def __init__(self, key: _Optional[int] = ..., handler: _Optional[str] = ..., kind: _Optional[str] = ..., lane: _Optional[str] = ..., running_s: _Optional[float] = ..., worker: _Optional[str] = ...) -> None: ...
 
 class RunsRequest(_message.Message):
     __slots__ = ("after_ms",)
@@ -833,18 +849,29 @@ class RenameView(_message.Message):
     def __init__(self, old: _Optional[str] = ..., new: _Optional[str] = ..., who: _Optional[str] = ..., at_ms: _Optional[int] = ...) -> None: ...
 
 class HandlersResponse(_message.Message):
-    __slots__ = ("node", "sources", "waiting", "is_all_waiting", "renames")
+    __slots__ = ("node", "sources", "waiting", "is_all_waiting", "renames", "dead", "is_dead_counted")
+    class DeadEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
     NODE_FIELD_NUMBER: _ClassVar[int]
     SOURCES_FIELD_NUMBER: _ClassVar[int]
     WAITING_FIELD_NUMBER: _ClassVar[int]
     IS_ALL_WAITING_FIELD_NUMBER: _ClassVar[int]
     RENAMES_FIELD_NUMBER: _ClassVar[int]
+    DEAD_FIELD_NUMBER: _ClassVar[int]
+    IS_DEAD_COUNTED_FIELD_NUMBER: _ClassVar[int]
     node: str
     sources: _containers.RepeatedCompositeFieldContainer[SourceView]
     waiting: _containers.RepeatedCompositeFieldContainer[WaitingView]
     is_all_waiting: bool
     renames: _containers.RepeatedCompositeFieldContainer[RenameView]
-    def __init__(self, node: _Optional[str] = ..., sources: _Optional[_Iterable[_Union[SourceView, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[WaitingView, _Mapping]]] = ..., is_all_waiting: _Optional[bool] = ..., renames: _Optional[_Iterable[_Union[RenameView, _Mapping]]] = ...) -> None: ...
+    dead: _containers.ScalarMap[str, int]
+    is_dead_counted: bool
+    def __init__(self, node: _Optional[str] = ..., sources: _Optional[_Iterable[_Union[SourceView, _Mapping]]] = ..., waiting: _Optional[_Iterable[_Union[WaitingView, _Mapping]]] = ..., is_all_waiting: _Optional[bool] = ..., renames: _Optional[_Iterable[_Union[RenameView, _Mapping]]] = ..., dead: _Optional[_Mapping[str, int]] = ..., is_dead_counted: _Optional[bool] = ...) -> None: ...
 
 class RenameHandlerRequest(_message.Message):
     __slots__ = ("old", "new", "who")

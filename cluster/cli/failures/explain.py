@@ -14,7 +14,11 @@ from quorate.cluster.values.formats.history_block import RunState
 from quorate.cluster.values.views import ExplainView, RunView
 
 # For the states whose names do not read as a verb. "In doubt" means that the run may or may not have had its effect.
-STATE_VERBS: Mapping[str, str] = {RunState.DEAD: "died", RunState.IN_DOUBT: "became in doubt"}
+STATE_VERBS: Mapping[str, str] = {
+    RunState.DEAD: "died",
+    RunState.IN_DOUBT: "became in doubt",
+    RunState.LOST: "was lost",
+}
 
 
 @with_client

@@ -66,8 +66,8 @@ def _runners(views: Sequence[LanesView]) -> Table:
 
 
 def _longest(views: Sequence[LanesView]) -> Table:
-    table = new_table("task", "handler", "lane", "node", "running for", title="longest-running tasks")
-    running = [(task, view.node) for view in views for task in view.longest]
+    table = new_table("task", "handler", "lane", "runs on", "running for", title="longest-running tasks")
+    running = [(task, task.worker or view.node) for view in views for task in view.longest]
     for task, node in sorted(running, key=lambda row: row[0].running_s, reverse=True)[:LONGEST_SHOWN]:
         table.add_row(str(task.key), f"{task.handler} {task.kind}".rstrip(), task.lane, node, seconds(task.running_s))
     return table

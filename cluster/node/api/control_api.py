@@ -23,7 +23,9 @@ class ControlApi(QueueApi):
 
     def _with_cluster_handlers(self, own: HandlersView) -> HandlersView:
         sources = (*own.sources, *self._components.views.workers.sources())
-        return self._components.missing.add_to_view(replace(own, sources=sources))
+        dead = self._components.dead.counts_by_handler()
+        view = replace(own, sources=sources, dead=dead or {}, is_dead_counted=dead is not None)
+        return self._components.missing.add_to_view(view)
 
     def reload_handlers(self, name: str) -> HandlersView:
         """Reload handler code in new processes on this node. Workers are not reloaded.

@@ -16,6 +16,7 @@ The task may be running on any node, so the node that handles the request (`node
     a run may or may not have had effect -> in doubt: an operator decides, but the task will not run again
     a live node has the task             -> running: that node will stop the task and record its outcome
     a node is silent                     -> unsure: that node may be running the task
+    the worker that ran it is gone       -> running: the worker that takes the task over cancels it, which may take long
     the node that ran it is gone         -> unsure: the node that takes the task over cancels it
 """
 
@@ -31,6 +32,8 @@ from quorate.cluster.values.formats.envelope import Envelope
 from quorate.cluster.values.task import Cancellation, CancelState
 from quorate.consensus import Claim, ClaimState, Outcome
 from quorate.executor import Guarantee
+
+AWAITS_WORKER = "the task will be cancelled when a worker takes it over"
 
 
 class SessionLookup(Protocol):
@@ -122,11 +125,12 @@ def decide_answer(
     *,
     silent_nodes: Collection[str],
     attempt: int,
+    worker_sessions: Collection[int] = (),
 ) -> Cancellation:
     """Return the answer for the caller. `started` is as in `can_mark_cancelled`.
 
     `attempt` is the task's last attempt before the cancellation, or 0. It is passed separately because marking a task
-    removes its claim, which resets `facts.attempt`.
+    removes its claim, which resets `facts.attempt`. `worker_sessions` are the sessions that belong to workers.
     """
     key, claim = facts.key, facts.claim
     node, is_open = session_info(started[key]) if key in started else ("", False)
@@ -148,6 +152,10 @@ def decide_answer(
     if claim is not None and claim.state is ClaimState.IN_DOUBT:
         why = "it is unknown whether the task took effect; see `quorate doubt list`"
         return Cancellation(key=key, state=CancelState.IN_DOUBT, node=node or None, why=why)
+    is_on_worker = claim is not None and claim.standing() and claim.session in worker_sessions
+    if is_on_worker and (not is_open or node in silent_nodes):
+        why = f"{node} {'is not responding' if is_open else 'is gone'}, so {AWAITS_WORKER}"
+        return Cancellation(key=key, state=CancelState.RUNNING, node=node, attempt=attempt, why=why)
     if is_open:
         return Cancellation(key=key, state=CancelState.RUNNING, node=node or None, attempt=attempt)
     if silent_nodes:

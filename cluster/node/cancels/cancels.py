@@ -81,6 +81,7 @@ class Cancels:
             self._mark([one.key for one in idle if one.key not in unchecked], deadline)
             self._await_marks(keys, started, session_names, deadline)
         silent_nodes = {session_names(session)[0] for session in silent_sessions}
+        workers = {one.number for one in self._ledger.sessions() if one.is_guest}
         after_marks = self._ledger_facts(keys)
 
         def attempts_made(facts: LedgerFacts) -> int:
@@ -92,7 +93,9 @@ class Cancels:
         return [
             answer_until_checked(final.key, attempt, is_due=unchecked[final.key])
             if final.key in unchecked and final.outcome is None
-            else decide_answer(final, started, session_names, silent_nodes=silent_nodes, attempt=attempt)
+            else decide_answer(
+                final, started, session_names, silent_nodes=silent_nodes, attempt=attempt, worker_sessions=workers
+            )
             for final, attempt in zip(after_marks, attempts, strict=True)
         ]
 

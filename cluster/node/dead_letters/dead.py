@@ -21,11 +21,13 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import groupby, islice
 from typing import Protocol
+
+from pyroaring import BitMap64
 
 from quorate.cluster.clocks import seconds_left, wall_clock_ms
 from quorate.cluster.kafka.queries.search import open_search, page_timeout_s, search_deadline
@@ -88,8 +90,15 @@ class DeadIndex(Protocol):
 
     def is_settled(self, key: int, position_text: str) -> bool: ...
     def unsettled_dead(self, handler: str = "") -> Unsettled | None: ...
+    def unsettled_dead_by_handler(self) -> Mapping[str, BitMap64]: ...
     def dead_positions(self, keys: Sequence[int]) -> list[tuple[int, int]]: ...
     def has_read_all_dead(self, timeout_s: float) -> bool: ...
+
+
+def _has_found_all(dead_filter: DeadFilter, found: Sequence[FoundDead]) -> bool:
+    """Return whether every named record was found. A settled one still needs its settlement, which comes later."""
+    named = len(dead_filter.keys) + len(dead_filter.places)
+    return 0 < named == len(found) and not any(one.view.settled for one in found)
 
 
 class DeadTasks:
@@ -190,6 +199,17 @@ class DeadTasks:
         keys = unsettled.keys
         return len(keys) if len(keys) > COUNTED_KEYS_MAX else self._count(keys, FINAL_FAILURES)
 
+    def counts_by_handler(self) -> dict[str, int] | None:
+        """Return `unsettled_count` for each handler that has dead tasks, or None as that method does."""
+        if (unsettled := self._results.unsettled_dead()) is None:
+            return None
+        is_verified = len(unsettled.keys) <= COUNTED_KEYS_MAX
+        return {
+            handler: count
+            for handler, keys in self._results.unsettled_dead_by_handler().items()
+            if (count := self._count(keys, FINAL_FAILURES) if is_verified else len(keys))
+        }
+
     def _count(self, keys: Iterable[int], outcomes: Sequence[str]) -> int:
         """Check the ledger, because a task can have a dead record and still have succeeded later."""
         total, remaining = 0, iter(keys)
@@ -265,7 +285,7 @@ class DeadTasks:
                 if search.is_full or search.size_bytes > PAGE_BYTES_MAX:
                     break
         found, total = list(search.found.values()), Cursor(bounds).unread
-        if unread.is_finished and not search.is_full:
+        if (unread.is_finished and not search.is_full) or _has_found_all(dead_filter, found):
             return _ScanResult(found=found, cursor="", looked=total, total=total)
         looked = total - Cursor(*one_by_one(bounds, unread.place)).unread
         return _ScanResult(found=found, cursor=unread.place, looked=looked, total=total)

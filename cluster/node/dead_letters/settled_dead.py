@@ -54,6 +54,10 @@ class SettledDead:
         """Return whether a record is settled. One that is not a task has key 0 and is identified by `place`."""
         return key in self._settled if key else self._places.get(place, False)
 
+    def unsettled_by_handler(self) -> dict[str, BitMap64]:
+        """Return the unsettled keys of each handler that has any."""
+        return {name: keys for name, dead in self._dead.items() if (keys := dead - self._settled)}
+
     def unsettled(self, handler: str = "") -> Unsettled:
         """Return the unsettled records of a handler, or all of them."""
         keys, chosen = BitMap64(), DeadFilter(handler=handler)

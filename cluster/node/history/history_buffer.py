@@ -81,6 +81,10 @@ class HistoryBuffer:
             self._buffer.append(RunColumns.of(runs))
             self._buffered += len(runs)
 
+    def record_lost(self, key: int, envelope: Envelope, attempt: int) -> None:
+        """Record an attempt whose worker was lost. Call this only after the worker's flow has ended."""
+        self.record(key, envelope, RunState.LOST, attempt=attempt)
+
     # Only the flow thread calls the methods below.
 
     def record_batch(
@@ -90,6 +94,8 @@ class HistoryBuffer:
         count, tasks, options = len(records), list(map(_task, records)), list(map(_options, records))
         keys, handlers, arguments = list(map(_key, tasks)), list(map(_handler, tasks)), list(map(_arguments, tasks))
         has_options = any(options)
+        if state is RunState.CANCELLED:
+            run_s = {key: self._failed.pop(key)[1] for key in keys if key in self._failed}
         if any(map(self._hidden, set(handlers))) or (has_options and any(map(hidden_of, options))):
             hidden = ((*self._hidden(name), *hidden_of(each)) for name, each in zip(handlers, options, strict=True))
             texts = list(map(arguments_text, arguments, hidden))
@@ -113,7 +119,7 @@ class HistoryBuffer:
         self.add(RunColumns((*columns, *details)))
 
     def save_failure_timing(self, key: int, run_s: float) -> None:
-        """Save the end time and run time of a failed run, for the later call of `record`."""
+        """Save the end time and run time of a failed or interrupted run, until the run is recorded."""
         if self.is_enabled:
             self._failed[key] = self._now_ms(), run_s
             if len(self._failed) > FAILED_MAX:  # some are never recorded, because another node took the task

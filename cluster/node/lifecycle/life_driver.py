@@ -273,7 +273,7 @@ class LifeDriver:
         key, ending = outcome.key, ENDINGS[outcome.status]
         if ending is Ending.MISSING and record.task.handler in self._executor.handlers:
             ending = Ending.FAILED  # only some of the workers have the handler
-        if ending in (Ending.FAILED, Ending.DIED):
+        if ending in (Ending.FAILED, Ending.DIED, Ending.CANCELLED):
             self._history_buffer.save_failure_timing(key, outcome.wall_s)
         if ending in (Ending.DIED, Ending.LOST):
             self.counters[ending.value] += 1

@@ -45,7 +45,7 @@ def diagnose(
     """Return the findings, errors first. The clock readings in `machines` must refer to the same moment."""
     found = [Finding(is_wrong=one.is_wrong, about=one.about, sentence=one.sentence) for one in problems_of(nodes)]
     found += [*_members(nodes), *_differences(machines), *_clocks(machines), *_topics(machines), *_queues(queues, now)]
-    found += _workers(nodes)
+    found += [*_workers(nodes), *_lost_workers(nodes, now)]
     if lines := ledger_loss(nodes):
         found.append(_warning("cluster", f"{lines[0]} see `quorate status`"))
     for machine in machines:
@@ -81,6 +81,19 @@ def _workers(nodes: Sequence[NodeView]) -> Iterator[Finding]:
             yield _error(f"worker {worker.name}", f"the worker is not ready: {worker.why_not_ready}")
         for handler, why in sorted(worker.adjustments.items()):
             yield _warning(f"handler {handler}", f"on {worker.name}, {why}")
+
+
+def _lost_workers(nodes: Sequence[NodeView], now: datetime) -> Iterator[Finding]:
+    """Report the most recently lost worker, and count the others, so that a crash loop gives one finding."""
+    if lost := [worker for node in nodes for worker in node.lost_workers]:
+        last = max(lost, key=lambda worker: worker.lost_ms)
+        minutes = int(now.timestamp() - last.lost_ms / 1000) // 60
+        when = f"{minutes} min ago" if minutes > 0 else "less than a minute ago"
+        others = f" ({len(lost):,} workers were lost in the last hour)" if len(lost) > 1 else ""
+        yield _warning(
+            f"worker {last.name}",
+            f"the worker was lost {when}{others}: it died or was disconnected, so check its log and its machine",
+        )
 
 
 def _queues(queues: Sequence[QueueView], now: datetime) -> Iterator[Finding]:

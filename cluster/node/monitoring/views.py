@@ -158,6 +158,7 @@ class NodeViews:
             start_errors=tuple(f"{each.source.name}: {error}" for each in sources for error in each.start_errors),
             disconnected_handlers=tuple(name for name in disconnected if name not in on_workers),
             workers=tuple(self.workers.hosted()),
+            lost_workers=self._sites.workers.lost(),
             cluster_id=cluster_id(self._context.ledger),
         )
 
@@ -222,7 +223,10 @@ class NodeViews:
                 for lane, backlog in backlogs
             ),
             reasons=self._reasons(of_workers) if with_reasons else (),
-            longest=tuple(_view(RunningView, one, lane=one.lane.value) for _, one in self._sites.longest(RUNNING_MAX)),
+            longest=tuple(
+                _view(RunningView, one, lane=one.lane.value, worker="" if site is self._sites.own else site.name)
+                for site, one in self._sites.longest(RUNNING_MAX)
+            ),
             backlog_ms=self._routes.cluster_backlog().complete_ms,
         )
 

@@ -178,6 +178,11 @@ class ResultReader(WatchedThread):
         with self._lock:
             return None if self._has_backlog(self._dead_topic) else self._settled.unsettled(handler)
 
+    def unsettled_dead_by_handler(self) -> Mapping[str, BitMap64]:
+        """Return the unsettled keys of each handler that has any, as far as this node has read the topic."""
+        with self._lock:
+            return self._settled.unsettled_by_handler()
+
     def has_read_all(self, timeout_s: float, lowest_key: int = 0) -> bool:
         """Wait until every result from `lowest_key` on that Kafka has acknowledged is indexed, or return False."""
         return self._has_read(self._results_topic, timeout_s, lowest_key)

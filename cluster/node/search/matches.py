@@ -27,7 +27,7 @@ QUERY_CHARACTERS_MAX = 4000
 FINISHED = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIRED)
 UNFINISHED = (TaskState.WAITING, TaskState.DELAYED, TaskState.RUNNING, TaskState.RETRYING, TaskState.IN_DOUBT)
 _STATE_NAMES = [state.value for state in (*UNFINISHED, *FINISHED)]
-_NOT_FINAL = (RunState.FAILED, RunState.IN_DOUBT)
+_NOT_FINAL = (RunState.FAILED, RunState.LOST, RunState.IN_DOUBT)
 
 
 class Matches:

@@ -28,6 +28,7 @@ from quorate.executor import TaskPlace
 from quorate.executor.internal_api import RunningTask
 
 GUARANTEES = "docs/use/guarantees.md"
+CANCELLABLE = (TaskState.RUNNING, TaskState.WAITING, TaskState.RETRYING, TaskState.DELAYED)
 ADVICE = {
     Cause.FAILING_WORKERS: "`quorate handlers list` and the node's log have the details",
     Cause.MEMORY: "add memory, or reduce --workers",
@@ -51,6 +52,7 @@ class TaskFacts:
         in_executor: Its state in this node's executor, queued or running, if it was dispatched here.
         reasons: What the nodes have recorded about its wait, most important first.
         backlog: The backlog of its lane in the cluster.
+        is_cancel_requested: Whether a cancellation is recorded that no node has completed yet.
         is_search_complete: Whether the search for its record finished in time.
         in_doubt_since_ms: Since when it has been in doubt.
         runs: Its past runs, newest first.
@@ -78,6 +80,7 @@ class TaskFacts:
     reasons: Sequence[Reason] = ()
     backlog: LaneBacklog | None = None
     has_leader: bool = True
+    is_cancel_requested: bool = False
     is_search_complete: bool = True
     in_doubt_since_ms: int = 0
     runs: Sequence[RunView] = ()
@@ -165,6 +168,12 @@ class _Explainer:
                 yield from self._dispatched()
             case TaskState.DELAYED | TaskState.RETRYING | TaskState.WAITING:
                 yield from self._waiting()
+        if facts.is_cancel_requested and status.state in CANCELLABLE:
+            yield (
+                "cancel-requested",
+                "the cancellation is recorded, and no new attempt will start: the task ends when its run has stopped, "
+                "or when a worker or node has taken it over",
+            )
         yield from self._repeated_runs()
 
     # -- waiting tasks
@@ -192,7 +201,7 @@ class _Explainer:
             yield (
                 "taken-over-soon",
                 f"attempt {status.attempt} {where} ended without reporting an outcome; "
-                "a node should take over the task within a few seconds",
+                "a node or worker that has its handler will take the task over",
             )
         elif is_due and not obstacles:
             yield self._queued()
@@ -349,6 +358,13 @@ class _Explainer:
                 "a quorum had marked the task as executed, so it was delivered again. The at-least-once guarantee allows this; "
                 f"to prevent it, use exactly-once with a check (see {GUARANTEES})",
             )
+        for run in runs:
+            if run.state == RunState.LOST:
+                yield (
+                    "lost-attempt",
+                    f"attempt {run.attempt} has no outcome: its worker {run.node} was lost at "
+                    f"{self._format_time(run.ended_ms)}, before or during the run",
+                )
         # A gap in the attempt numbers is an attempt that started but never reported an outcome.
         seen = {run.attempt for run in runs}
         if unseen := sorted(set(range(1, max(seen, default=0))) - seen):

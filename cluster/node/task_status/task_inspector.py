@@ -286,6 +286,7 @@ class TaskInspector:
             is_handler_known=handler in self._context.executor.handlers
             or self._context.others.directory().knows(handler),
             longest_running=next((task for task in executor.longest(LONGEST_RUNNING_MAX) if task.lane is lane), None),
+            is_cancel_requested=key in self._context.cancels.state.unwanted,
             in_doubt_since_ms=0 if doubt is None else doubt.at_ms,
         )
 

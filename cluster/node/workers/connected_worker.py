@@ -182,6 +182,10 @@ class ConnectedWorker:
         self.is_broken = True
 
     @property
+    def has_said_goodbye(self) -> bool:
+        return self._has_said_goodbye
+
+    @property
     def is_connected(self) -> bool:
         return not self._connection.why_closed
 

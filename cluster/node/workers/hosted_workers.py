@@ -17,12 +17,13 @@ import logging
 import secrets
 import threading
 import time
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
 from typing import Any
 
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.flow.adoption import missing_claims, open_tickets, plan_adoption
 from quorate.cluster.node.flow.node_state import NodeContext
 from quorate.cluster.node.history.history_buffer import HistoryBuffer
@@ -35,15 +36,20 @@ from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.spreading import SPREAD_EVERY_S, surplus
 from quorate.cluster.node.workers.worker_load import WorkerTotals
 from quorate.cluster.values.errors import Unavailable
+from quorate.cluster.values.formats.envelope import Envelope
+from quorate.cluster.values.views import LostWorkerView
 from quorate.cluster.values.workers.manifest import Manifest
 from quorate.cluster.values.workers.protocol import BEATS_PER_LEASE, Beat, Held, Hello, Lease
 from quorate.cluster.watched_thread import OnDemandThread
-from quorate.consensus import ConsensusError
+from quorate.consensus import ClaimState, ConsensusError
 from quorate.consensus.guest_ledger import GuestLedger
 from quorate.executor import Guarantee, Label
 
 COMMAND_S = 5.0
 LAST_MARKS_S = 1.0  # how long a stopping node waits to record the outcomes that it has, which the next host could too
+LOST_WORKERS_MAX = 100
+LOSS_REPORTED_MS = 3_600_000
+LOST_ATTEMPTS_MAX = 10_000  # recorded for one worker
 STOPPING = "the node is stopping"
 
 Renewal = tuple[workers_table.Registration, Callable[[], None]]  # with the call that tells the worker
@@ -69,6 +75,7 @@ class HostedWorkers:
         self._lock = threading.Lock()
         self._ended_histories: list[tuple[str, HistoryBuffer]] = []
         self._ended_counts: dict[str, Counter[str]] = {"counters": Counter(), "retried": Counter(), "died": Counter()}
+        self._lost: deque[LostWorkerView] = deque(maxlen=LOST_WORKERS_MAX)
         self._cancellations = 0
         self._renew_at = self._spread_at = 0.0
         self._has_changed = threading.Event()
@@ -234,7 +241,11 @@ class HostedWorkers:
 
     def _end(self, workers: Sequence[ConnectedWorker], why: str, *, may_be_running: bool = True) -> None:
         for worker in (each for each in workers if each in self.connected):
+            is_lost = not may_be_running and not worker.has_said_goodbye
+            attempts = self._claimed_attempts(worker) if is_lost else []  # `stop` takes the records back
             worker.stop(why, may_be_running=may_be_running)
+            if is_lost:
+                self._record_loss(worker, attempts)
             with self._lock:
                 self.connected = [each for each in self.connected if each is not worker]
                 self._ended_histories.append((worker.name, worker.history))
@@ -242,7 +253,30 @@ class HostedWorkers:
                     counts.update(_COUNTS[name](worker))
             _log.info("worker_detached worker=%s session=%d why=%s", worker.name, worker.registration.session, why)
 
+    def _claimed_attempts(self, worker: ConnectedWorker) -> list[tuple[int, Envelope, int]]:
+        """Return the key, envelope and attempt number of each task that the worker's session still holds."""
+        tasks, session = worker.flow.tasks, worker.registration.session
+        return [
+            (claim.key, envelope, claim.attempt)
+            for claim in self._context.ledger.claims(tasks.keys(LOST_ATTEMPTS_MAX))
+            if claim is not None and claim.session == session and claim.state is ClaimState.HELD
+            if (envelope := tasks.envelope(claim.key)) is not None
+        ]
+
+    def _record_loss(self, worker: ConnectedWorker, attempts: Sequence[tuple[int, Envelope, int]]) -> None:
+        """Remember a lost worker, and add its attempts to the history. The ledger soon forgets its session."""
+        for attempt in attempts:
+            worker.history.record_lost(*attempt)
+        session, now_ms = worker.registration.session, wall_clock_ms()
+        with self._lock:
+            self._lost.append(LostWorkerView(name=worker.name, session=session, lost_ms=now_ms, tasks=len(attempts)))
+
     # What the node adds to its own figures.
+
+    def lost(self) -> tuple[LostWorkerView, ...]:
+        """Return the workers that were lost recently, oldest first."""
+        with self._lock:
+            return tuple(each for each in self._lost if wall_clock_ms() - each.lost_ms < LOSS_REPORTED_MS)
 
     def counts(self, name: str) -> Counter[str]:
         """Return the sum of the `counters`, the `retried` or the `died` of all workers so far."""

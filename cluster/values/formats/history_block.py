@@ -44,12 +44,13 @@ LEVEL = 1  # zlib level: twice as fast as 6, with 10% larger output
 
 
 class RunState(StrEnum):
-    """How a run ended. All states except `FAILED` and `IN_DOUBT` also end the task."""
+    """How a run ended. All states except `FAILED`, `LOST` and `IN_DOUBT` also end the task."""
 
     DONE = "done"
     FAILED = "failed"  # the task will be retried
     DEAD = "dead"
     ABANDONED = "abandoned"  # an at-most-once task whose node was lost
+    LOST = "lost"  # its worker was lost, and the task will be taken over
     CANCELLED = "cancelled"
     EXPIRED = "expired"
     IN_DOUBT = "in doubt"  # it is unknown whether the run took effect, so an operator must decide

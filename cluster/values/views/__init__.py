@@ -47,7 +47,7 @@ from quorate.cluster.values.views.nodes import (
 )
 from quorate.cluster.values.views.queues import QueuesView, QueueView, RunNowView, UnfinishedPage, UnfinishedView
 from quorate.cluster.values.views.search import FoundTask, SearchPage, TaskQuery
-from quorate.cluster.values.views.workers import WorkerState, WorkerView
+from quorate.cluster.values.views.workers import LostWorkerView, WorkerState, WorkerView
 
 __all__ = [
     "AttemptView",
@@ -72,6 +72,7 @@ __all__ = [
     "LaneView",
     "LanesView",
     "LimitsView",
+    "LostWorkerView",
     "MachineView",
     "MemberView",
     "NamedLimitView",

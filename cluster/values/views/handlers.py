@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,6 +100,8 @@ class HandlersView:
             old.
         is_all_waiting: Whether `waiting` is complete. It is `False` until every partition has been counted.
         renames: The renames in effect.
+        dead: By handler, the number of tasks in the dead-letter queue that were neither retried nor discarded.
+        is_dead_counted: Whether `dead` is known. It is `False` unless the node has read the dead-letter topic.
     """
 
     node: str
@@ -107,6 +109,8 @@ class HandlersView:
     waiting: tuple[WaitingView, ...] = ()
     is_all_waiting: bool = False
     renames: tuple[RenameView, ...] = ()
+    dead: dict[str, int] = field(default_factory=dict)
+    is_dead_counted: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

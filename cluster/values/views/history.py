@@ -40,8 +40,8 @@ class RunView:
         key: The task's key.
         handler: Its handler.
         kind: Its `kind` option.
-        state: `"done"`, `"failed"` (it will be retried), `"dead"`, `"abandoned"`, `"cancelled"`, `"expired"` or `"in
-            doubt"`.
+        state: `"done"`, `"failed"` (it will be retried), `"dead"`, `"abandoned"`, `"cancelled"`, `"expired"`, `"in
+            doubt"` or `"lost"` (its worker was lost).
         attempt: The attempt number.
         node: The node that ran it.
         submitted_ms: When the task was submitted, in milliseconds since the Unix epoch.

@@ -37,6 +37,7 @@ class RunningView:
         kind: Its `kind` option.
         lane: The lane in which it runs.
         running_s: How long it has been running.
+        worker: The name of the worker that runs it, or empty if the node itself does.
     """
 
     key: int
@@ -44,6 +45,7 @@ class RunningView:
     kind: str
     lane: str
     running_s: float
+    worker: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

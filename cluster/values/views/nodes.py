@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass, field
 
-from quorate.cluster.values.views.workers import WorkerView
+from quorate.cluster.values.views.workers import LostWorkerView, WorkerView
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,6 +125,7 @@ class NodeView:
         start_errors: For each type of worker that it cannot start, the handler source and the error.
         disconnected_handlers: Those of its handlers whose remote workers have all left.
         workers: The workers that are connected to it. Their handlers and tasks are included in the node's own.
+        lost_workers: The last 100 workers that it has lost within the last hour, oldest first.
         cluster_id: The cluster's identity, which does not depend on its addresses. Empty until the cluster's first start
             has chosen it, and if the node runs a version before 0.8.
     """
@@ -156,6 +157,7 @@ class NodeView:
     start_errors: tuple[str, ...] = ()
     disconnected_handlers: tuple[str, ...] = ()
     workers: tuple[WorkerView, ...] = ()
+    lost_workers: tuple[LostWorkerView, ...] = ()
     cluster_id: str = ""
 
 

@@ -63,3 +63,20 @@ class WorkerView:
     since_ms: int = 0
     adjustments: dict[str, str] = field(default_factory=dict)
     queues: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LostWorkerView:
+    """A worker whose lease has expired without a graceful shutdown, because it died or was disconnected.
+
+    Attributes:
+        name: The worker's name.
+        session: The number of its session.
+        lost_ms: When its lease expired, in milliseconds since the Unix epoch.
+        tasks: The number of unfinished tasks that it had claimed.
+    """
+
+    name: str
+    session: int
+    lost_ms: int
+    tasks: int = 0

@@ -11,6 +11,7 @@ from quorate.cluster.values.views import (
     HandlersView,
     LanesView,
     LaneView,
+    LostWorkerView,
     MachineView,
     NodeView,
     PeerView,
@@ -95,6 +96,12 @@ def test_waiting_tasks_raise_an_alarm_only_for_a_reason_that_no_operator_has_cho
     queue = QueueView(handler="mail", waiting=3, since_ms=NOW_MS - 1000 * waits_s, reason=reason, detail="the detail")
     found = alarms(said(NODE), lanes(), None, (), NOW_MS, [queue])
     assert [(one.level, words in one.text) for one in found] == ([(level, True)] if level else [])
+
+
+def test_lost_workers_raise_one_alarm_that_names_the_latest() -> None:
+    lost = tuple(LostWorkerView(name=f"w{ago}", session=ago, lost_ms=NOW_MS - 60_000 * ago) for ago in (9, 2))
+    [text] = texts(said(replace(NODE, lost_workers=lost)), lanes(), None)
+    assert text.startswith("worker w2: the worker was lost 2 min ago (2 workers were lost in the last hour)")
 
 
 def test_a_paused_lane_is_a_notice() -> None:
