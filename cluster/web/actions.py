@@ -2,7 +2,11 @@
 
 Each action is an async generator that takes a client, the request's parameters and `who`, the name of the logged-in
 user. It yields messages for the browser. An action on many tasks reports its progress after each batch. It can be
-interrupted and started again: no task is retried twice.
+interrupted and started again: no task is retried twice. An action on tasks covers exactly the tasks named in its request,
+never a filter (see `lists.py`).
+
+The browser shows a message as plain text, because it can quote names and errors. A message with links to tasks or
+with a warning is therefore a list of parts.
 
 `ACTIONS` lists the actions by name. Similar actions are built by one `_..._action` function, whose `outcome_text` is
 the wording for the final message, such as "discarded" in "3 discarded".
@@ -12,69 +16,83 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from typing import Any
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from typing import Any, TypeVar
 
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.submitting.json_tasks import parse_arguments
+from quorate.cluster.rpc.wire import TASKS_MAX
 from quorate.cluster.values.errors import Refused
-from quorate.cluster.values.views import DeadFilter, DoubtsPage, SettledPage
-from quorate.cluster.web.lists import dead_filter, key_of
+from quorate.cluster.values.limit_subjects import handler_in, named_limit_warning
+from quorate.cluster.values.refusals import no_handler
+from quorate.cluster.values.task import Cancellation, CancelState
+from quorate.cluster.values.views import DeadFilter, LimitsView, SettledPage
+from quorate.cluster.web.lists import key_of, known_handlers
 
-BATCH_KEYS = 1000
+CANCEL_TIMEOUT_S = 20.0  # per batch; longer than a lease, after which a dead worker no longer delays the answer
 NEW_KEYS_SHOWN = 5
+CANCEL_TEXTS = {
+    CancelState.CANCELLED: "cancelled",
+    CancelState.RUNNING: "asked to stop",
+    CancelState.TOO_LATE: "not cancelled",
+    CancelState.IN_DOUBT: "in doubt",
+    CancelState.UNSURE: "recorded, but not confirmed",
+    CancelState.UNKNOWN: "not found",
+}
 
+Item = TypeVar("Item")
 Parameters = Mapping[str, Any]
-Messages = AsyncIterator[str]  # progress messages; the last one is the outcome
+Part = str | dict[str, str]  # a text, {"task": KEY} or {"warning": TEXT}
+Messages = AsyncIterator[str | list[Part]]  # progress messages; the last one is the outcome
 
 
 async def cancel(client: AsyncClient, params: Parameters, who: str) -> Messages:
-    answers = await client.cancel(
-        _keys(params), kill=bool(params.get("kill")), dependents=bool(params.get("dependents"))
-    )
-    counts = Counter(answer.state.value for answer in answers)
-    yield ", ".join(f"{count:,} {state}" for state, count in counts.items())
+    options = {name: bool(params.get(name)) for name in ("kill", "dependents")}
+    timeout_s = None if options["dependents"] else CANCEL_TIMEOUT_S  # the search for dependents has its own
+    outcomes = Counter[str]()
+    for keys in _batches(_keys(params)):
+        outcomes.update(map(_cancel_text, await client.cancel(keys, timeout_s=timeout_s, **options)))
+        yield "; ".join(f"{count:,} {text}" for text, count in outcomes.most_common())
 
 
-async def cancel_delayed(client: AsyncClient, params: Parameters, who: str) -> Messages:
-    """Cancel the delayed tasks of one handler, or of all handlers, in batches."""
-    handler, done = str(params.get("handler", "")), set[int]()
-    while keys := [
-        task.key for task in (await client.delayed(handler, limit=BATCH_KEYS)).tasks if task.key not in done
-    ]:
-        await client.cancel(keys)
-        done.update(keys)
-        yield f"{len(done):,} cancelled so far"
-    yield f"{len(done):,} cancelled"
+def _cancel_text(answer: Cancellation) -> str:
+    if answer.state is CancelState.RUNNING and answer.why:
+        return f"recorded: {answer.why}"
+    return CANCEL_TEXTS[answer.state] + (f": {answer.why}" if answer.why else "")
 
 
 async def run_now(client: AsyncClient, params: Parameters, who: str) -> Messages:
-    errors = Counter(one.error for one in await client.run_now(_keys(params), who=who))
-    due = errors.pop("", 0)  # an empty error means success
-    yield f"{due:,} due now{_commonest(errors, 'unchanged')}"
+    errors, due = Counter[str](), 0
+    for keys in _batches(_keys(params)):
+        errors.update(one.error for one in await client.run_now(keys, who=who))
+        due += errors.pop("", 0)  # an empty error means success
+        yield [f"{due:,} due now", *_commonest(errors, "unchanged")]
 
 
 def _dead_letter_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
     """Return the action that retries or discards tasks in the dead-letter queue, depending on `verb`.
 
-    The request either lists the tasks in `names`, or selects them with a `filter`.
+    Each of the request's `keys` is a task key, or the Kafka position "PARTITION:OFFSET" of a record that is not a task.
     """
 
-    async def retry_or_discard(client: AsyncClient, params: Parameters, who: str) -> Messages:
-        names = _texts(params, "names")  # each is a task key, or the Kafka position "PARTITION:OFFSET"
-        if names:
+    async def pages(client: AsyncClient, params: Parameters, who: str) -> AsyncIterator[SettledPage]:
+        has_failed = False
+        for names in _batches(_texts(params, "keys")):
+            if has_failed and verb == "retry":  # a node keeps the order of an order key only within one call
+                raise Refused("the remaining tasks were not retried, so that none overtakes a task whose retry failed")
             chosen = DeadFilter(
                 keys=tuple(key_of(name) for name in names if ":" not in name),
                 places=tuple(name for name in names if ":" in name),
             )
-        elif isinstance(params.get("filter"), dict):
-            chosen = dead_filter({str(name): str(value) for name, value in params["filter"].items()})
-        else:
-            raise Refused("no dead tasks were selected: pass names or a filter")
-        async for message in _settling(client.settle_dead(verb, chosen, who=who), outcome_text):
-            yield message
+            async for page in client.settle_dead(verb, chosen, who=who):
+                has_failed |= any(task.key and task.error and not _was_settled(task.error) for task in page.tasks)
+                yield page
 
-    return retry_or_discard
+    return lambda client, params, who: _settling(pages(client, params, who), outcome_text)
+
+
+def _was_settled(error: str) -> bool:
+    return error.startswith("already resolved")
 
 
 def retry_job(client: AsyncClient, params: Parameters, who: str) -> Messages:
@@ -88,58 +106,38 @@ async def _settling(pages: AsyncIterator[SettledPage], outcome_text: str) -> Mes
         errors.update(task.error for task in page.tasks if task.error)
         new_keys += [task.new_key for task in page.tasks if task.new_key and not task.error]
         del new_keys[NEW_KEYS_SHOWN:]
-        yield f"{count:,} {outcome_text}; {page.looked:,} of {page.total:,} records searched"
-    # Each retry creates a new task. Their keys are shown only if there are at most `NEW_KEYS_SHOWN`.
-    new_tasks = " as " + ", ".join(f"task {key}" for key in new_keys) if 0 < len(new_keys) == count else ""
-    yield f"{count:,} {outcome_text}{new_tasks}{_commonest(errors)}"
+        message: list[Part] = [f"{count:,} {outcome_text}"]
+        # Each retry creates a new task. Their keys are shown only if there are at most `NEW_KEYS_SHOWN`.
+        for index, key in enumerate(new_keys if len(new_keys) == count else ()):
+            message += [", " if index else " as ", {"task": str(key)}]
+        yield [*message, *_commonest(errors)]
 
 
 async def retry_corrected(client: AsyncClient, params: Parameters, who: str) -> Messages:
     """Retry one dead task. The arguments arrive as JSON text, because JavaScript would round large integers."""
     arguments = parse_arguments(_text(params, "args"), "the text of the arguments")
-    yield f"resubmitted as task {await client.retry_dead(key_of(_text(params, 'key')), arguments, who=who)}"
+    new_key = await client.retry_dead(key_of(_text(params, "key")), arguments, who=who)
+    yield ["resubmitted as ", {"task": str(new_key)}]
 
 
 def _doubt_action(decision: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
-    """Return the action that applies `decision` to tasks in doubt, for which it is unknown whether they took effect.
-
-    It covers the given `keys`, or else all such tasks, optionally of one `handler`.
-    """
+    """Return the action that applies `decision` to tasks in doubt, for which it is unknown whether they took effect."""
 
     async def resolve(client: AsyncClient, params: Parameters, who: str) -> Messages:
-        if params.get("keys"):
-            yield await resolve_keys(client, _keys(params), who)
-            return
-        handler, count = str(params.get("handler", "")), 0
-        page: DoubtsPage
-        async for page in client.doubts(with_tasks=True):
-            keys = [entry.key for entry in page.doubts if not handler or entry.handler == handler]
-            if keys:
-                yield await resolve_keys(client, keys, who)
-                count += len(keys)
-        yield f"{count:,} tasks resolved"
-
-    async def resolve_keys(client: AsyncClient, keys: Sequence[int], who: str) -> str:
-        answers = await client.resolve_doubts(keys, decision, who=who)
-        errors = Counter(answer.error for answer in answers if answer.error)
-        resolved = len(answers) - sum(errors.values())
-        return f"{resolved:,} {outcome_text}{_commonest(errors)}"
+        errors, resolved = Counter[str](), 0
+        for keys in _batches(_keys(params)):
+            errors.update(answer.error for answer in await client.resolve_doubts(keys, decision, who=who))
+            resolved += errors.pop("", 0)
+            yield [f"{resolved:,} {outcome_text}", *_commonest(errors)]
 
     return resolve
 
 
 def _limit_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
-    """Return the action that limits, pauses, resumes or purges a `subject`, such as "handler:NAME"."""
+    """Return the action that clears the limit of a `subject`, such as "handler:NAME", or pauses, resumes or purges it."""
 
     async def change(client: AsyncClient, params: Parameters, who: str) -> Messages:
         subject = _text(params, "subject")
-        if verb == "set":
-            value = params.get("value")
-            if type(value) is not int:
-                raise Refused(f"the limit of {subject} must be a whole number")
-            await client.set_limit(subject, value, who=who)
-            yield f"{subject} is limited to {value:,}"
-            return
         methods = {"clear": client.clear_limit, "pause": client.pause, "resume": client.resume, "purge": client.purge}
         await methods[verb](subject, who=who)
         yield f"{subject} {outcome_text}"
@@ -147,12 +145,28 @@ def _limit_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parame
     return change
 
 
+async def set_limit(client: AsyncClient, params: Parameters, who: str) -> Messages:
+    """Set a limit. The value arrives as text, because JavaScript would round a large integer."""
+    subject, text = _text(params, "subject"), str(params.get("value", ""))
+    if not (text.isascii() and text.isdecimal() and len(text) <= 18):
+        raise Refused(f"{subject} cannot be set to {text[:40]!r}: give a whole number of at most 18 digits")
+    view = await client.set_limit(subject, int(text), who=who)
+    warning = await _limit_warning(client, subject, view)
+    yield [f"{subject} is limited to {int(text):,}", *([{"warning": warning}] if warning else [])]
+
+
+async def _limit_warning(client: AsyncClient, subject: str, view: LimitsView) -> str:
+    if (handler := handler_in(subject, is_limit=True)) and handler not in (known := await known_handlers(client)):
+        return no_handler(handler, known, "now")
+    return named_limit_warning(subject, view.named, "value")
+
+
 def _schedule_action(verb: str, outcome_text: str) -> Callable[[AsyncClient, Parameters, str], Messages]:
     async def change(client: AsyncClient, params: Parameters, who: str) -> Messages:
         name = _text(params, "name")
         if verb == "run":
             handle = await client.schedules.run(name, who=who)
-            yield f"{name} was submitted as task {handle.key}"
+            yield [f"{name} was submitted as ", {"task": str(handle.key)}]
             return
         await getattr(client.schedules, verb)(name, who=who)
         yield f"{name} {outcome_text}"
@@ -174,13 +188,12 @@ async def unrename(client: AsyncClient, params: Parameters, who: str) -> Message
 
 async def reload(client: AsyncClient, params: Parameters, who: str) -> Messages:
     name = _text(params, "name")
-    await client.reload_handlers(name)
-    yield f"{name} is being reloaded on every node"
+    views = await client.reload_handlers(name)
+    yield f"{name} is being reloaded on {', '.join(view.node for view in views)}"
 
 
 ACTIONS: Mapping[str, Callable[[AsyncClient, Parameters, str], Messages]] = {
     "cancel": cancel,
-    "cancel-delayed": cancel_delayed,
     "run-now": run_now,
     "dead-retry": _dead_letter_action("retry", "resubmitted"),
     "dead-retry-job": retry_job,
@@ -188,7 +201,7 @@ ACTIONS: Mapping[str, Callable[[AsyncClient, Parameters, str], Messages]] = {
     "dead-discard": _dead_letter_action("discard", "discarded"),
     "doubt-executed": _doubt_action("executed", "marked as done"),
     "doubt-retry": _doubt_action("retry", "queued to run again"),
-    "limit-set": _limit_action("set", ""),
+    "limit-set": set_limit,
     "limit-clear": _limit_action("clear", "is no longer limited"),
     "pause": _limit_action("pause", "is paused"),
     "resume": _limit_action("resume", "was resumed"),
@@ -210,8 +223,10 @@ def parameters_for_log(params: Parameters) -> str:
     )[:500]
 
 
-def _commonest(errors: Counter[str], outcome_text: str = "failed") -> str:
-    return "".join(f"; {count:,} {outcome_text}: {error}" for error, count in errors.most_common(3))
+def _commonest(errors: Counter[str], outcome_text: str = "failed") -> list[Part]:
+    """Return a warning with the number of errors and the commonest ones, or nothing if there are none."""
+    examples = "; ".join(error for error, _ in errors.most_common(3))
+    return [{"warning": f"{errors.total():,} {outcome_text}: {examples}"}] if errors else []
 
 
 def _text(params: Parameters, name: str) -> str:
@@ -230,3 +245,10 @@ def _texts(params: Parameters, name: str) -> list[str]:
 
 def _keys(params: Parameters) -> list[int]:
     return [key_of(text) for text in _texts(params, "keys")]
+
+
+def _batches(items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+    """Split a selection into parts that fit into one call. Raises `Refused` if it is empty."""
+    if not items:
+        raise Refused("no tasks were selected")
+    return (items[start : start + TASKS_MAX] for start in range(0, len(items), TASKS_MAX))

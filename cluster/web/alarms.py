@@ -78,12 +78,19 @@ def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView
     # These counters are cluster-wide, so any node's will do.
     counters = next((response.value.counters for response in nodes if response.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
-        text = f"{doubts:,} tasks are in doubt: it is unknown whether they took effect. Resolve each of them."
+        text = f"{_tasks_are(doubts)} in doubt: the outcome is unknown, and an operator must resolve it."
         yield Alarm(Severity.WARNING, text, "doubts")
     if dead := counters.get("dead_open", 0):
-        yield Alarm(Severity.WARNING, f"{dead:,} tasks are in the dead-letter queue. Retry or discard them.", "dead")
+        yield Alarm(
+            Severity.WARNING, f"{_tasks_are(dead)} in the dead-letter queue, to be retried or discarded.", "dead"
+        )
     if double_effects := counters.get("double_effects", 0):
-        yield Alarm(Severity.WARNING, f"{double_effects:,} tasks may have taken effect twice.", "doubts")
+        text = f"{double_effects:,} {'task' if double_effects == 1 else 'tasks'} may have taken effect twice."
+        yield Alarm(Severity.WARNING, text, "doubts")
     for one in () if handlers is None else handlers.waiting:
-        text = f"{one.tasks:,} tasks are queued for the handler {one.handler}, which no node has. Deploy or rename it."
+        text = f"{_tasks_are(one.tasks)} queued for the handler {one.handler}, which no node has. Deploy or rename it."
         yield Alarm(Severity.WARNING, text, "handlers")
+
+
+def _tasks_are(count: int) -> str:
+    return "1 task is" if count == 1 else f"{count:,} tasks are"

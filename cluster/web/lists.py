@@ -1,13 +1,17 @@
 """The lists and task details of the web UI, which are queried on request and limited in size and time.
 
 Task keys are sent as strings, because JavaScript rounds integers of more than 53 bits.
+
+A bulk action never takes a filter, because more tasks may match it by the time the operator has confirmed. It takes a
+*selection*: the names of the tasks. If a list shows only some of its matches, the browser first asks for the selection
+(`LIST-names`) with the list's own `filter`, and tells the operator its size.
 """
 
 from __future__ import annotations
 
 import json
 import time
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
@@ -15,13 +19,18 @@ from typing import Any
 from quorate.cluster.client.administration.newest_dead import NewestDead
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.submitting.json_tasks import call_text
+from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.values.errors import QuorateError, Refused
+from quorate.cluster.values.limit_subjects import handler_in, named_limit_warning
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.task_ids import key_or_alias, parse_key, unknown_task
-from quorate.cluster.values.views import DeadFilter, DoubtView, RunView, TaskFilter
+from quorate.cluster.values.views import DeadFilter, DoubtView, RunView, TaskFilter, WhyView
+from quorate.cluster.web.node_calls import PageClient
 from quorate.cluster.web.snapshots import Json
 
 SHOWN_MAX = 200
+SELECTION_MAX = 40_000  # so many names always fit into the request of an action
+SELECTION_TIMEOUT_S = 30.0
 UNFINISHED_SHOWN = 50
 SEARCH_TIMEOUT_S = 5.0
 RESULT_TIMEOUT_S = 2.0
@@ -29,6 +38,8 @@ NEXT_FIRINGS = 3
 TEXT_CHARACTERS_MAX = 20_000  # of arguments, results and output
 
 KEY_FIELDS = ("key", "last_key", "retry_of", "retried_as")
+# The explanations in which "task 123" is a reference to a task. The others can quote a user's text, such as an error.
+REFERRING_CODES = ("order", "after", "duplicate")
 
 QueryParams = Mapping[str, str]
 
@@ -40,7 +51,7 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
     recorded individually, because of high throughput. "is_kept" is false if the cluster keeps no history.
     """
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
-    texts: dict[str, Any] = {name: params.get(name, "") for name in ("handler", "tenant", "state", "error")}
+    texts: dict[str, Any] = _search_texts(params, "handler", "tenant", "state", "error")
     task_filter = TaskFilter(since_ms=_time_ms(params, "since_ms"), **texts)
     found, left_out = list[RunView](), 0
     async for page in client.history(task_filter, cursor=params.get("cursor", ""), limit=SHOWN_MAX):
@@ -73,7 +84,7 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
         "options": {} if view.description is None else view.description.options,
         "handler": view.handler,
         "submitted_ms": view.submitted_ms,
-        "whys": [why.sentence for why in view.whys],
+        "whys": _whys(view.whys),
         "runs": list(map(_json, reversed(view.runs))),
         "node": status.node,
         "due_ms": status.due_ms,
@@ -97,8 +108,8 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
         case TaskState.DEAD:
             async for page in client.dead(DeadFilter(keys=(key,)), with_arguments=True):
                 details |= next(({"dead": _json(entry)} for entry in page.tasks), {})
-            if details.get("dead", {}).get("settled"):  # already retried or discarded, so omit the advice to retry
-                details["whys"] = [why.sentence for why in view.whys if why.code != "advice"]
+            if "dead" in details:  # the page has its own buttons, or says that the task was retried or discarded
+                details["whys"] = _whys([why for why in view.whys if why.code != "advice"])
         case TaskState.IN_DOUBT:
             async for doubts in client.doubts([key], with_tasks=True):
                 details |= next(({"doubt": _json(entry)} for entry in doubts.doubts), {})
@@ -110,25 +121,43 @@ async def dead(client: AsyncClient, params: QueryParams) -> Json:
 
     The search stops at a deadline. "looked" says how many of the dead-letter topic's "total" records it had scanned.
     """
-    deadline = time.monotonic() + SEARCH_TIMEOUT_S
+    deadline, listed = time.monotonic() + SEARCH_TIMEOUT_S, _as_listed(params)
     newest = NewestDead(SHOWN_MAX)
-    async for page in client.dead(dead_filter(params), with_arguments=True, newest=SHOWN_MAX):
+    async for page in client.dead(_dead_filter(params), with_arguments=True, newest=SHOWN_MAX):
         newest.add(page)
         if time.monotonic() >= deadline:
             break
-    return {"tasks": list(map(_json, newest.tasks)), "count": newest.count, "looked": page.looked, "total": page.total}
+    progress = {"count": newest.count, "looked": page.looked, "total": page.total}
+    return {"tasks": list(map(_json, newest.tasks)), "filter": listed, **progress}
 
 
-async def delayed(client: AsyncClient, params: QueryParams) -> Json:
+async def dead_names(client: AsyncClient, params: QueryParams) -> Json:
+    """Return the selection in the order of the topic. A record that is not a task is named by its position."""
+    deadline, names = time.monotonic() + SELECTION_TIMEOUT_S, dict[str, None]()
+    async for page in client.dead(_dead_filter(params)):
+        names |= {str(task.key or task.place): None for task in page.tasks if _was_listed(task.died_ms, params)}
+        if len(names) > SELECTION_MAX or time.monotonic() >= deadline:
+            break
+    return _selection(list(names), is_complete=not page.cursor)
+
+
+async def delayed(client: PageClient, params: QueryParams) -> Json:
     """Return the delayed tasks that are due soonest."""
-    page = await client.delayed(params.get("handler", ""), limit=SHOWN_MAX)
-    return {**asdict(page), "tasks": list(map(_json, page.tasks))}
+    listed = _as_listed(params)
+    page = await client.search_delayed(**_search_texts(params, "handler", "error"), limit=SHOWN_MAX)
+    return {**asdict(page), "tasks": list(map(_json, page.tasks)), "filter": listed}
+
+
+async def delayed_names(client: PageClient, params: QueryParams) -> Json:
+    page = await client.search_delayed(**_search_texts(params, "handler", "error"), limit=SELECTION_MAX)
+    names = [str(task.key) for task in page.tasks if _was_listed(task.submitted_ms, params)]
+    return _selection(names, is_complete=page.looked >= page.total and page.count == len(page.tasks))
 
 
 async def unfinished(client: AsyncClient, params: QueryParams) -> Json:
     """Return one page of the tasks in a state, and the `cursor` at which to continue."""
     deadline, state = time.monotonic() + SEARCH_TIMEOUT_S, params.get("state", "waiting")
-    filters = {name: params.get(name, "") for name in ("handler", "tenant", "cursor")}
+    filters = _search_texts(params, "handler", "tenant", "cursor")
     async for page in client.unfinished(state, with_arguments=True, limit=UNFINISHED_SHOWN, **filters):
         if page.tasks or time.monotonic() >= deadline:
             break
@@ -143,20 +172,42 @@ async def doubts(client: AsyncClient, params: QueryParams) -> Json:
 
     A run is *overtaken* if it finished after another node had taken its task over, so the task may have run twice.
     """
-    found: list[DoubtView] = []
-    total = 0
+    deadline, listed = time.monotonic() + SEARCH_TIMEOUT_S, _as_listed(params)
+    found, looked = list[DoubtView](), 0
     async for page in client.doubts(with_tasks=True):
-        found += page.doubts
-        total = page.total
-        if len(found) >= SHOWN_MAX:
+        found += _matching_doubts(page.doubts, params)
+        looked += len(page.doubts)
+        if time.monotonic() >= deadline:
             break
     overtaken = await client.overtaken()
     return {
         "tasks": [_json(view) for view in found[:SHOWN_MAX]],
-        "total": total,
+        "filter": listed,
+        "count": len(found),
+        "looked": looked,
+        "total": page.total if page.next else looked,
         "overtaken": list(map(_json, overtaken.overtaken[:SHOWN_MAX])),
         "overtaken_total": overtaken.total,
     }
+
+
+async def doubt_names(client: AsyncClient, params: QueryParams) -> Json:
+    deadline, names = time.monotonic() + SELECTION_TIMEOUT_S, list[str]()
+    async for page in client.doubts(with_tasks=True):
+        names += [str(view.key) for view in _matching_doubts(page.doubts, params) if _was_listed(view.since_ms, params)]
+        if page.next and (len(names) > SELECTION_MAX or time.monotonic() >= deadline):
+            return _selection(names, is_complete=False)
+    return _selection(names, is_complete=True)
+
+
+def _matching_doubts(views: Sequence[DoubtView], params: QueryParams) -> list[DoubtView]:
+    handler, error = _search_texts(params, "handler", "error").values()
+    return [
+        view
+        for view in views
+        if handler in ("", view.handler)
+        and any(error.casefold() in text.casefold() for text in (view.why, *(one.error for one in view.attempts)))
+    ]
 
 
 async def schedules(client: AsyncClient, params: QueryParams) -> Json:
@@ -164,16 +215,35 @@ async def schedules(client: AsyncClient, params: QueryParams) -> Json:
 
 
 async def limits(client: AsyncClient, params: QueryParams) -> Json:
-    return asdict(await client.limits(with_tenants=True, tenant=params.get("tenant", "")))
+    """Return the limits, and in "warnings" why a limit or a pause has no effect now, by its verb and subject."""
+    view = await client.limits(with_tenants=True, **_search_texts(params, "tenant"))
+    known, warnings = await known_handlers(client), {}
+    for change in (*view.numbers, *view.paused):
+        is_limit = change.value is not None
+        handler = handler_in(change.subject, is_limit=is_limit)
+        warnings[f"{change.verb} {change.subject}"] = (
+            "no node has this handler"
+            if handler and handler not in known
+            else named_limit_warning(change.subject, view.named, "value" if is_limit else "pause")
+        )
+    return {**asdict(view), "warnings": warnings}
 
 
-LISTS: Mapping[str, Callable[[AsyncClient, QueryParams], Awaitable[Json]]] = {
+async def known_handlers(client: AsyncClient) -> set[str]:
+    """Return the handlers that a node or a worker has declared, or that have queued tasks."""
+    return {queue.handler for queue in (await client.queues()).queues}
+
+
+LISTS: Mapping[str, Callable[[PageClient, QueryParams], Awaitable[Json]]] = {
     "runs": runs,
     "task": task,
     "dead": dead,
+    "dead-names": dead_names,
     "delayed": delayed,
+    "delayed-names": delayed_names,
     "unfinished": unfinished,
     "doubts": doubts,
+    "doubts-names": doubt_names,
     "schedules": schedules,
     "limits": limits,
 }
@@ -194,14 +264,37 @@ def key_of(text: str) -> int:
     return key
 
 
-def dead_filter(params: QueryParams) -> DeadFilter:
-    texts: dict[str, Any] = {name: params.get(name, "") for name in ("handler", "tenant", "error", "outcome")}
+def _dead_filter(params: QueryParams) -> DeadFilter:
+    texts: dict[str, Any] = _search_texts(params, "handler", "tenant", "error", "outcome")
     return DeadFilter(since_ms=_time_ms(params, "since_ms"), **texts)
+
+
+def _search_texts(params: QueryParams, *names: str) -> dict[str, Any]:
+    """Return these parameters without the white space that is often pasted with them."""
+    return {name: params.get(name, "").strip() for name in names}
+
+
+def _as_listed(params: QueryParams) -> Json:
+    """Return the filter that finds a list's tasks again, without those that have joined it since."""
+    return {**params, "until_ms": str(wall_clock_ms())}
+
+
+def _was_listed(at_ms: int, params: QueryParams) -> bool:
+    return at_ms <= (_time_ms(params, "until_ms") or at_ms)
+
+
+def _selection(names: Sequence[str], *, is_complete: bool) -> Json:
+    """`is_complete` is false if more tasks may match."""
+    return {"names": names[:SELECTION_MAX], "is_complete": is_complete and len(names) <= SELECTION_MAX}
+
+
+def _whys(whys: Sequence[WhyView]) -> list[Json]:
+    return [{"text": why.sentence, "refers_to_tasks": why.code in REFERRING_CODES} for why in whys]
 
 
 def _time_ms(params: QueryParams, name: str) -> int:
     text = params.get(name, "")
-    return int(text[:20]) if text.isascii() and text.isdecimal() else 0
+    return int(text[:18]) if text.isascii() and text.isdecimal() else 0
 
 
 def arguments_text(arguments: bytes | None) -> str:

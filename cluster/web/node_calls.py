@@ -20,7 +20,7 @@ from quorate.cluster.rpc.channel import AsyncChannels
 from quorate.cluster.rpc.operator_calls import CALLS, request_of, value_of
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.settings import NodeSettings
-from quorate.cluster.values.views import MachineView, NodeView, PeerView
+from quorate.cluster.values.views import DelayedPage, MachineView, NodeView, PeerView
 from quorate.cluster.web.page_access import Visitor
 from quorate.consensus import TlsFiles
 from quorate.executor.internal_api import Access
@@ -43,6 +43,15 @@ class NodeResponse(Generic[Value]):
     why: str = ""
 
 
+class PageClient(AsyncClient):
+    """A visitor's client, which can also make the queries that only the local node answers."""
+
+    local_node: NodeApi
+
+    async def search_delayed(self, handler: str, error: str, *, limit: int) -> DelayedPage:
+        return await asyncio.to_thread(self.local_node.search_delayed, handler, error, limit=limit, timeout_s=TIMEOUT_S)
+
+
 class NodeCalls:
     """Calls the nodes, from one event loop only. `local_node` knows the addresses of the others."""
 
@@ -51,7 +60,7 @@ class NodeCalls:
         self._tls_files = TlsFiles.of_node(settings.api_tls_dir, settings.listen) if settings.api_tls_dir else None
         self._channels: dict[str, AsyncChannels] = {}  # by token, so at most one per configured caller
         # By token: a client, and the addresses with which it was created.
-        self._clients: dict[str, tuple[Sequence[str], AsyncClient]] = {}
+        self._clients: dict[str, tuple[Sequence[str], PageClient]] = {}
         self._machines: Sequence[MachineView] = ()
         self._next_machines_refresh_s = 0.0  # the monotonic time of the next refresh
         # By request: when its fetch started, and the asyncio task that performs it.
@@ -69,15 +78,16 @@ class NodeCalls:
         )
         return responses
 
-    async def client(self, visitor: Visitor) -> AsyncClient:
+    async def client(self, visitor: Visitor) -> PageClient:
         """Return a client that uses the local node and fails over to the others."""
         addresses = [member.api for member in _members(await self.local_view()) if member.api]
         cached = self._clients.get(visitor.token)
         if cached is None or cached[0] != addresses:
             access = self._access(visitor.token) or Access()
             files: dict[str, Any] = {"ca": access.ca or "", "certificate": access.certificate or ""}
-            cached = addresses, AsyncClient(",".join(addresses), timeout_s=TIMEOUT_S, token=visitor.token, **files)
-            self._clients[visitor.token] = cached
+            client = PageClient(",".join(addresses), timeout_s=TIMEOUT_S, token=visitor.token, **files)
+            client.local_node = self._local_node
+            cached = self._clients[visitor.token] = addresses, client
         return cached[1]
 
     def machines(self, visitor: Visitor) -> Sequence[MachineView]:

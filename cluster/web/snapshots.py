@@ -3,6 +3,8 @@
 Each public function builds the data of one live section of the page, and is named after that section. Its arguments are
 *views*: the dataclasses that nodes return from status calls. A `NodeResponse` wraps one node's view. If that node did
 not respond, its `value` is None and `why` has the reason.
+
+A percentile, such as "run_p95", is the index of a histogram bucket, because the nodes know no more than that.
 """
 
 from __future__ import annotations
@@ -24,10 +26,12 @@ from quorate.cluster.values.views import (
     RunsView,
 )
 from quorate.cluster.web.node_calls import NodeResponse
+from quorate.executor import Kind
 from quorate.executor.internal_api import Histogram
 
 Json = dict[str, Any]
 MEMBER_FIELDS = ("api", "version", "pid", "ready", "drain", "is_leader", "term", "certificate_ends")
+HANDLER_LIMITS = ("handler", "total", "tenant", "rate")  # the kinds of limit whose subject names a handler
 LONGEST_MAX = 20  # longest-running tasks that are shown
 REASONS_MAX = 100  # scheduling decisions that are shown
 
@@ -37,6 +41,12 @@ def cluster(nodes: Sequence[NodeResponse[NodeView]], backlog: Sequence[BacklogVi
     return {
         "members": [_member(response) for response in nodes],
         "backlog": [asdict(entry) for entry in backlog],
+        "lost_workers": [
+            {**asdict(worker), "node": response.name}
+            for response in nodes
+            if response.value is not None
+            for worker in response.value.lost_workers
+        ],
         # Each node reports the count for the whole cluster, so the highest is the most recent.
         "executed": max((response.value.executed for response in nodes if response.value is not None), default=0),
     }
@@ -72,10 +82,10 @@ def history(runs: Iterable[RunsView]) -> Json:
         "begin_ms": [begin_ms for begin_ms, _ in rows],
         "done": [sums["done"] for _, sums in rows],
         "failed": [sums["failed"] for _, sums in rows],
-        "run_p50_s": [sums["runs"].quantile_s(0.5) for _, sums in rows],
-        "run_p95_s": [sums["runs"].quantile_s(0.95) for _, sums in rows],
-        "wait_p50_s": [sums["waits"].quantile_s(0.5) for _, sums in rows],
-        "wait_p95_s": [sums["waits"].quantile_s(0.95) for _, sums in rows],
+        "run_p50": [sums["runs"].quantile_bucket(0.5) for _, sums in rows],
+        "run_p95": [sums["runs"].quantile_bucket(0.95) for _, sums in rows],
+        "wait_p50": [sums["waits"].quantile_bucket(0.5) for _, sums in rows],
+        "wait_p95": [sums["waits"].quantile_bucket(0.95) for _, sums in rows],
     }
 
 
@@ -98,7 +108,7 @@ def lanes(views: Sequence[NodeResponse[LanesView]]) -> Json:
         "lanes": [_lane(lane, available, backlog.get(lane)) for lane in LANES],
         "beside": [asdict(one) for lane, one in backlog.items() if lane not in LANES],
         "longest": sorted(
-            ({**asdict(task), "node": view.node} for view in available for task in view.longest),
+            ({**asdict(task), "key": str(task.key), "node": view.node} for view in available for task in view.longest),
             key=lambda one: one["running_s"],
             reverse=True,
         )[:LONGEST_MAX],
@@ -138,7 +148,6 @@ def _lane(lane: str, views: Sequence[LanesView], backlog: BacklogView | None) ->
     return {
         "lane": lane,
         "paused": backlog is not None and backlog.paused,
-        "work_s": 0.0 if backlog is None else backlog.seconds,
         "waiting": sum(load.waiting for _, load in node_loads),
         "running": sum(load.running for _, load in node_loads),
         "slots": sum(load.slots for _, load in node_loads),
@@ -176,7 +185,8 @@ def handlers(
     paused = {
         change.subject.removeprefix("handler:") for change in limits.paused if change.subject.startswith("handler:")
     }
-    concurrency_limits = {change.subject.removeprefix("handler:"): change.value for change in limits.numbers}
+    values = {change.subject: change.value for change in limits.numbers}
+    dead = next((view.dead for view in sources if view.is_dead_counted), None)
     return {
         "handlers": [
             {
@@ -184,10 +194,12 @@ def handlers(
                 "handler": name,
                 "is_there": name in declared,  # whether any node has the handler
                 "paused": name in paused,
-                "limit": concurrency_limits.get(name),
+                "limits": {kind: values.get(f"{kind}:{name}") for kind in HANDLER_LIMITS},
+                "named_limits": [f"{one.description} ({one.subject})" for one in limits.named if name in one.handlers],
+                "dead": None if dead is None else dead.get(name, 0),  # in the dead-letter queue now
                 "labels": labels_by_handler.get(name, ()),
             }
-            for name in sorted(declared | runs_by_handler.keys())
+            for name in sorted({*declared, *runs_by_handler, *(dead or ())})
         ],
         # "waiting" lists the queued tasks whose handler no node has. Like the renames of handlers, it is cluster-wide,
         # so any node's report will do.
@@ -199,13 +211,22 @@ def handlers(
 
 def _sources(views: Sequence[HandlersView]) -> list[Json]:
     """Group identical sources across nodes, which usually all have the same ones."""
-    groups: dict[tuple[str, str, str, str], list[str]] = {}
+    groups: dict[tuple[str, str, str, str, str], list[str]] = {}
     for view in views:
         for source in view.sources:
-            groups.setdefault((source.name, source.version, source.state, source.why), []).append(view.node)
+            groups.setdefault((source.name, source.kind, source.version, source.state, source.why), []).append(
+                view.node
+            )
     return [
-        {"name": name, "version": version, "state": state, "why": why, "nodes": nodes}
-        for (name, version, state, why), nodes in sorted(groups.items())
+        {
+            "name": name,
+            "version": version,
+            "state": state,
+            "why": why,
+            "nodes": [] if kind == Kind.REMOTE else nodes,  # every node lists the sources of all workers
+            "is_reloadable": kind != Kind.REMOTE and state not in ("disabled", "refused"),
+        }
+        for (name, kind, version, state, why), nodes in sorted(groups.items())
     ]
 
 
@@ -215,12 +236,12 @@ def _handler_totals(node_reports: Sequence[HandlerRunsView]) -> Json:
     for report in node_reports:
         runs.include(Histogram(report.run_counts, report.run_sum_s))
         waits.include(Histogram(report.wait_counts, report.wait_sum_s))
-    counted = ("submitted", "started", "done", "failed", "retried", "dead")
+    counted = ("submitted", "started", "done", "failed", "retried")
     return {
         **{name: sum(getattr(report, name) for report in node_reports) for name in counted},
         "run_counts": runs.counts,
-        "run_p50_s": runs.quantile_s(0.5),
-        "run_p95_s": runs.quantile_s(0.95),
-        "wait_p50_s": waits.quantile_s(0.5),
-        "wait_p95_s": waits.quantile_s(0.95),
+        "run_p50": runs.quantile_bucket(0.5),
+        "run_p95": runs.quantile_bucket(0.95),
+        "wait_p50": waits.quantile_bucket(0.5),
+        "wait_p95": waits.quantile_bucket(0.95),
     }

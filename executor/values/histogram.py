@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
+from itertools import accumulate
 
 EDGES_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 300.0, 1800.0)
 
@@ -42,16 +43,7 @@ class Histogram:
     def count(self) -> int:
         return sum(self.counts)
 
-    def quantile_s(self, share: float) -> float | None:
-        """Estimate a quantile by linear interpolation, capped at the last edge. Return `None` if there is no data."""
-        rank, below = share * self.count, 0
-        if not rank:
-            return None
-        for bucket, count in enumerate(self.counts):
-            if count and below + count >= rank:
-                if bucket == len(EDGES_S):
-                    return EDGES_S[-1]
-                low_s = EDGES_S[bucket - 1] if bucket else 0.0
-                return low_s + (EDGES_S[bucket] - low_s) * (rank - below) / count
-            below += count
-        return EDGES_S[-1]
+    def quantile_bucket(self, share: float) -> int | None:
+        """Return the index of the bucket that contains a quantile, or `None` if there is no data."""
+        rank = share * self.count
+        return bisect_left(list(accumulate(self.counts)), rank) if rank else None

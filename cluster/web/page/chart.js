@@ -34,8 +34,8 @@ const legendKey = (line) => html`<svg class="key" viewBox="0 0 18 6" aria-hidden
 
 let selected = null; // {chart, time}: kept by time, because points move left as new ones arrive
 
-// `lines`: {name, values, look}, where `look` is a CSS class. `shown` formats a value, and `tick` a value on the axis.
-export function chart({ name, times, lines, shown, tick = shown, redraw }) {
+// `lines`: {name, values, look, texts}, where `look` is a CSS class. `shown` formats a value, unless the line has `texts`.
+export function chart({ name, times, lines, shown, redraw }) {
   if (!times.length) return html`<figure><figcaption><b>${name}</b></figcaption><p class="none">Data appears within 20 seconds.</p></figure>`;
   const last = times.length - 1, to = times[last], from = Math.min(times[0], to - MINUTE_MS);
   const ticks = valueTicks(Math.max(...lines.flatMap((line) => line.values.map((value) => value ?? 0))));
@@ -63,7 +63,7 @@ export function chart({ name, times, lines, shown, tick = shown, redraw }) {
       <svg role="img" tabindex="0" aria-label="${name} in the last hour. Use the arrow keys to read values."
         @pointermove=${point} @pointerleave=${() => select(null)} @keydown=${press} @blur=${() => select(null)}>
         ${ticks.map((value) => svg`<line class="grid" x1="0" x2="100%" y1="${down(value)}%" y2="${down(value)}%"/>
-          <text class="value-tick" x="-6" y="${down(value)}%">${tick(value)}</text>`)}
+          <text class="value-tick" x="-6" y="${down(value)}%">${shown(value)}</text>`)}
         ${timeTicks(from, to).map((time) => svg`<line class="grid" x1="${across(time)}%" x2="${across(time)}%" y1="0" y2="103%"/>
           <text class="time-tick" x="${across(time)}%" y="100%" dy="16">${minuteOf.format(time)}</text>`)}
         <svg viewBox="0 0 100 100" preserveAspectRatio="none" aria-hidden="true">
@@ -73,7 +73,7 @@ export function chart({ name, times, lines, shown, tick = shown, redraw }) {
           ${lines.map((line) => line.values[at] == null ? nothing : svg`<circle class=${line.look} cx="${across(times[at])}%" cy="${down(line.values[at])}%" r="3"/>`)}`}
       </svg>
       <div aria-live="polite">${at < 0 ? nothing : html`<div class="values ${across(times[at]) > 50 ? "on-left" : "on-right"}" role="tooltip">
-        <b>${moment(times[at])}</b>${lines.map((line) => html`<div>${legendKey(line)} ${line.name} ${shown(line.values[at])}</div>`)}</div>`}</div>
+        <b>${moment(times[at])}</b>${lines.map((line) => html`<div>${legendKey(line)} ${line.name} ${line.texts?.[at] ?? shown(line.values[at])}</div>`)}</div>`}</div>
     </div>
   </figure>`;
 }

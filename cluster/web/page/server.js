@@ -8,6 +8,9 @@ export class RequestError extends Error {
   }
 }
 
+// Fires "unauthorized" when the node asks for a token.
+export const serverEvents = new EventTarget();
+
 async function request(path, options = {}) {
   let response;
   try {
@@ -15,6 +18,7 @@ async function request(path, options = {}) {
   } catch {
     throw new RequestError(0, "This node is not responding.");
   }
+  if (response.status === 401 && path !== "session") serverEvents.dispatchEvent(new Event("unauthorized"));
   if (!response.ok) throw new RequestError(response.status, (await response.text()).trim());
   return response;
 }
@@ -32,23 +36,24 @@ export async function list(name, params = {}) {
 
 // `onProgress` is called with each progress update. The last update is the result.
 export async function act(params, onProgress) {
-  const response = await request("act", jsonRequest("POST", params));
+  const interrupted = () => {
+    throw new RequestError(0, "the connection to this node was interrupted. Check whether the action was applied before you repeat it.");
+  };
+  const response = await request("act", jsonRequest("POST", params)).catch((error) => (error.status ? Promise.reject(error) : interrupted()));
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let text = "", last = "";
+  let text = "";
   for (;;) {
-    const { value, done } = await reader.read();
-    if (done) break;
+    const { value, done } = await reader.read().catch(interrupted);
+    if (done) return;
     text += value;
     const lines = text.split("\n");
     text = lines.pop();
     for (const line of lines) {
       const step = JSON.parse(line);
       if (step.error) throw new RequestError(503, step.error);
-      last = step.told;
-      onProgress(last);
+      onProgress(step.told);
     }
   }
-  return last;
 }
 
 // One stream serves the visible parts, and none is open while the page is hidden. It reconnects every two seconds.

@@ -1,4 +1,4 @@
-"""Helpers for the web UI tests: a headless Chromium, and a three-node cluster."""
+"""Helpers for the web UI tests: a headless Chromium, and a cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, Page, sync_playwright
+from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from quorate.cluster.kafka.writing.producer import TaskProducer
 from quorate.cluster.local.free_ports import free_ports
@@ -64,11 +64,27 @@ def chromium() -> Iterator[Browser]:
             browser.close()
 
 
-class Shop:
-    """A three-node cluster with a shop's handlers. `pages` holds the web UI URLs by node name."""
+@contextmanager
+def checked_page(browser: Browser) -> Iterator[Page]:
+    """Yield a browser page. A script error or a Content Security Policy violation fails the test."""
+    context = browser.new_context()
+    context.set_default_timeout(SIGHT_MS)
+    expect.set_options(timeout=SIGHT_MS)
+    opened, errors = context.new_page(), []
+    opened.on("pageerror", lambda error: errors.append(str(error)))
+    opened.on("console", lambda said: errors.append(said.text) if "Content Security Policy" in said.text else None)
+    try:
+        yield opened
+    finally:
+        context.close()
+    assert errors == []
 
-    def __init__(self, clusters: Clusters) -> None:
-        self.cluster = clusters.start(3, HANDLERS, web=True)
+
+class Shop:
+    """A cluster with a shop's handlers. `pages` holds the web UI URLs by node name. `options` are those of `Cluster`."""
+
+    def __init__(self, clusters: Clusters, nodes: int = 3, **options: Any) -> None:
+        self.cluster = clusters.start(nodes, HANDLERS, web=True, **options)
         self.prefix = self.cluster.prefix
         described = self.cluster.nodes
         self.pages = {node["name"]: str(node["web"]) for node in described}

@@ -8,6 +8,8 @@ from pathlib import Path
 from quorate import Retry, RetryLater, handler
 from quorate.executor import Context
 
+LONG_NAME = "shop.integrations.marketplaces.synchronization.tasks.download_all_supplier_catalogues"
+
 
 def never_knows(order: int, context: Context) -> None:
     """Always answer unknown."""
@@ -65,3 +67,18 @@ def invoice(month: str, gate: str) -> None:
 def fetch_picture(unless_exists: str) -> None:
     if unless_exists and Path(unless_exists).exists():
         raise ConnectionError("the picture server is down")
+
+
+@handler(retry=None)
+def reject(error: str) -> None:
+    raise ValueError(error)
+
+
+@handler(retry=Retry(base_s=86_400, cap_s=86_400))
+def stall(error: str) -> None:
+    raise ValueError(error)
+
+
+@handler(name=LONG_NAME, retry=None)
+def crawl(url: str) -> None:
+    raise ConnectionError(f"cannot reach {url}")

@@ -15,9 +15,10 @@ from playwright.sync_api import Browser, Page, expect
 from quorate import DeadFilter
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.task_ids import uuid_of
+from quorate.executor.internal_api import EDGES_S
 from tests.clusters import Clusters
 from tests.integration.limits.test_steering import await_limit
-from tests.integration.web.page_browser import SIGHT_MS, Shop, chromium, confirm, guarded_page
+from tests.integration.web.page_browser import Shop, checked_page, chromium, confirm, guarded_page
 from tests.waiting import each_in_time, until
 
 pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
@@ -59,16 +60,8 @@ def shop(browser: Browser, module_clusters: Clusters) -> Shop:
 
 @pytest.fixture
 def page(browser: Browser, shop: Shop) -> Iterator[Page]:
-    """Yield a browser page. A script error or a Content Security Policy violation fails the test."""
-    context = browser.new_context()
-    context.set_default_timeout(SIGHT_MS)
-    expect.set_options(timeout=SIGHT_MS)
-    opened, errors = context.new_page(), []
-    opened.on("pageerror", lambda error: errors.append(str(error)))
-    opened.on("console", lambda said: errors.append(said.text) if "Content Security Policy" in said.text else None)
-    yield opened
-    context.close()
-    assert errors == []
+    with checked_page(browser) as opened:
+        yield opened
 
 
 def show(page: Page, shop: Shop, name: str, node: str = "node1") -> None:
@@ -105,6 +98,14 @@ def test_a_chart_has_axes_and_shows_its_values_to_the_pointer_and_the_keyboard(p
     expect(values).to_have_count(0)
     plot.press("ArrowLeft")
     expect(values).to_be_visible()
+    formats = (
+        "import('/page/format.js').then((to) => [to.EDGES_S, [0, 15, 17].map(to.bucket), [150, 9000].map(to.seconds)])"
+    )
+    assert page.evaluate(formats) == [
+        list(EDGES_S),
+        ["≤ 1 ms", "60 s \N{EN DASH} 5 min", "> 30 min"],
+        ["2 min 30 s", "2 h 30 min"],
+    ]
     ticks = "import('/page/chart.js').then((chart) => [0, 3, 150, 408].map(chart.valueTicks))"
     assert page.evaluate(ticks) == [[0, 1], [0, 1, 2, 3], [0, 50, 100, 150], [0, 200, 400, 600]]
 
@@ -146,8 +147,10 @@ def test_dead_tasks_are_retried_by_selection_and_discarded_by_filter(page: Page,
     expect(page.get_by_role("status")).to_contain_text("1 resubmitted")
     new_task = page.get_by_role("status").get_by_role("link").inner_text()
     show(page, shop, f"tasks?key={shop.dead[1]}")
-    expect(page.get_by_role("link", name="Retry or discard it")).to_have_count(0)
-    page.get_by_role("main").get_by_role("link", name=new_task, exact=True).click()
+    link = page.get_by_role("main").get_by_role("link", name=new_task, exact=True)
+    expect(link).to_be_visible()
+    expect(page.get_by_role("button", name="Retry")).to_have_count(0)
+    link.click()
     expect(page.get_by_role("heading", name=f"import_orders {new_task.split()[1]}:")).to_be_visible()
     show(page, shop, "dead")
     page.get_by_label("Error contains").fill("c.csv")
@@ -172,7 +175,7 @@ def test_delayed_tasks_are_seen_and_cancelled(page: Page, shop: Shop) -> None:
     until(lambda: later[0].status().state is TaskState.CANCELLED, "the selected task is cancelled")
     page.get_by_label("Handler").fill("fetch")
     page.get_by_role("button", name="Search").click()
-    page.get_by_role("button", name="Cancel all of fetch").click()
+    page.get_by_role("button", name="Cancel all matching").click()
     confirm(page, "Cancel tasks")
     until(lambda: retried.status().state is TaskState.CANCELLED, "all of its handler are cancelled")
     assert later[1].status().state is TaskState.DELAYED
@@ -236,9 +239,11 @@ def test_tasks_in_doubt_are_resolved_singly_and_by_handler(page: Page, shop: Sho
     page.get_by_role("button", name="Mark selected as done").click()
     confirm(page, "Mark as done")
     until(lambda: shop.client.status(shop.doubted[0]).state is TaskState.DONE, "it counts as done")
-    page.get_by_role("button", name="Run all pay tasks again").click()
+    page.get_by_label("Handler").fill("pay")
+    page.keyboard.press("Enter")
+    page.get_by_role("button", name="Run all matching again").click()
     confirm(page, "Run again")
-    expect(page.get_by_text("No tasks are in doubt.")).to_be_visible()
+    expect(page.get_by_text("No tasks in doubt match the filter.")).to_be_visible()
     shop.client.wait(shop.doubted, 30)
     assert shop.client.result(shop.doubted[2]) == "paid 19"
 

@@ -2,7 +2,7 @@
 
 import { html, nothing, table, figures } from "../parts.js";
 import { chart } from "../chart.js";
-import { count, rate, seconds, within, exactly, moment } from "../format.js";
+import { bucket, count, rate, seconds, exactly, moment, plural, EDGES_S } from "../format.js";
 
 const MATRIX_MAX = 12;
 const PERIOD_S = 20; // the resolution of the history
@@ -18,7 +18,7 @@ function state(member) {
 function certificate(member) {
   if (!member.certificate_ends) return "no TLS";
   const end = Date.parse(member.certificate_ends);
-  return html`<span title=${exactly(end)}>${seconds((end - Date.now()) / 1000)}</span>`;
+  return html`<span title=${exactly(end)}>${end > Date.now() ? seconds((end - Date.now()) / 1000) : "expired"}</span>`;
 }
 
 function slowest(member) {
@@ -36,17 +36,18 @@ const matrix = (members) => html`<h2>Round-trip times</h2><p class="dim">From th
     )}</tr>`)}</tbody></table></div>`;
 
 function workerState(worker) {
+  if (worker.lost_ms) return html`<span class="bad">Lost at ${moment(worker.lost_ms)} with ${plural(worker.tasks, "unfinished task")}</span>`;
   const state = worker.state[0].toUpperCase() + worker.state.slice(1);
   if (worker.state === "not ready") return html`<span class="bad">${state}: ${worker.why_not_ready}</span>`;
   return worker.state === "disconnected" ? html`<span class="bad" title=${worker.why_not_ready}>${state}</span>` : state;
 }
 
-const ifConnected = (cell) => (worker) => (worker.node ? cell(worker) : "");
+const ifConnected = (cell) => (worker) => (worker.since_ms ? cell(worker) : "");
 
 const workerTable = (workers) => table({
-  caption: "Workers", note: "Runs are counted since the worker connected to its node.", rows: workers, key: (one) => one.session,
+  caption: "Workers", note: "Runs are counted since the worker connected to its node. A lost worker is listed for an hour.", rows: workers, key: (one) => one.session,
   columns: [
-    { name: "Worker", cell: (one) => one.name, kind: "break" },
+    { name: "Worker", cell: (one) => one.name },
     { name: "State", cell: workerState, kind: "whole" },
     { name: "Node", cell: (one) => one.node },
     { name: "Handlers", cell: (one) => html`<span title=${one.source}>${count(one.handler_count)}</span>`, kind: "num" },
@@ -59,6 +60,10 @@ const workerTable = (workers) => table({
   ],
 });
 
+// Each point is drawn at the upper edge of its bucket. The last bucket has none, and is drawn at its lower edge.
+const percentileLine = (name, look, buckets) =>
+  ({ name, look, texts: buckets.map(bucket), values: buckets.map((index) => (index == null ? null : EDGES_S[index] ?? EDGES_S.at(-1))) });
+
 export default {
   title: "Cluster",
   live: ["cluster", "history", "workers"],
@@ -69,9 +74,10 @@ export default {
     const last = (past?.done.length ?? 0) - 1;
     const perSecond = (values) => values.map((value) => value / PERIOD_S);
     const backlogTasks = backlog.reduce((sum, one) => sum + one.tasks, 0);
+    const workers = [...(live.workers?.workers ?? []).filter((one) => !snapshot.lost_workers.some((lost) => lost.session === one.session)), ...snapshot.lost_workers];
     const times = (name, p50, p95) => chart({
-      name, times: past.begin_ms, shown: within, tick: seconds, redraw,
-      lines: [{ name: "p50", look: "main-line", values: p50 }, { name: "p95", look: "other-line", values: p95 }],
+      name: `${name} (upper bounds)`, times: past.begin_ms, shown: seconds, redraw,
+      lines: [percentileLine("p50", "main-line", p50), percentileLine("p95", "other-line", p95)],
     });
     return html`
       ${figures([
@@ -86,8 +92,8 @@ export default {
           name: "Throughput (runs/s)", times: past.begin_ms, shown: rate, redraw,
           lines: [{ name: "Succeeded", look: "main-line", values: perSecond(past.done) }, { name: "Failed", look: "bad-line", values: perSecond(past.failed) }],
         })}
-        ${times("Queue time", past.wait_p50_s, past.wait_p95_s)}
-        ${times("Run time", past.run_p50_s, past.run_p95_s)}
+        ${times("Queue time", past.wait_p50, past.wait_p95)}
+        ${times("Run time", past.run_p50, past.run_p95)}
       </div>` : nothing}
       ${table({
         caption: "Members", rows: members, key: (one) => one.peer,
@@ -103,7 +109,7 @@ export default {
           { name: "Version", cell: (one) => one.version, kind: "num" },
         ],
       })}
-      ${live.workers?.workers?.length ? workerTable(live.workers.workers) : nothing}
+      ${workers.length ? workerTable(workers) : nothing}
       ${members.length > 1 && members.length <= MATRIX_MAX ? matrix(members) : nothing}`;
   },
 };

@@ -1,6 +1,7 @@
 // The backlog and the workers of each lane.
 
-import { html, table, confirmAction, runAction } from "../parts.js";
+import { html, table, taskLink } from "../parts.js";
+import { confirmAction, runAction } from "../actions.js";
 import { count, seconds, moment, ago, bytes, exactly } from "../format.js";
 
 const OPEN_ROWS_MAX = 24;
@@ -21,14 +22,13 @@ const state = (lane) => lane.paused ? html`<span class="odd">Paused</span>` : la
 export default {
   title: "Lanes",
   live: ["lanes"],
-  view({ live, mayAct, redraw }) {
+  view({ live, mayAct }) {
     const snapshot = live.lanes;
     if (!snapshot) return html`<p class="none">Loading…</p>`;
-    const pause = async (lane) => {
+    const pause = (lane) => {
       const subject = `lane:${lane.lane}`;
-      if (lane.paused) await runAction({ act: "resume", subject });
-      else await confirmAction(`Pause the lane ${lane.lane}? Running tasks finish, and no node starts new tasks of this lane.`, "Pause", { act: "pause", subject });
-      redraw();
+      if (lane.paused) runAction({ act: "resume", subject });
+      else confirmAction(`Pause the lane ${lane.lane}? Running tasks finish, and no node starts new tasks of this lane.`, "Pause", { act: "pause", subject });
     };
     const nodes = snapshot.lanes.flatMap((lane) => lane.nodes);
     return html`
@@ -42,17 +42,16 @@ export default {
           { name: "Running", cell: (one) => html`${count(one.running)} <span class="dim">of ${count(one.slots)}</span>`, kind: "num" },
           { name: "Reserved slots", cell: (one) => count(reserve(one, snapshot.lanes)), kind: "num" },
           { name: "Age of oldest", cell: (one) => ago(one.since_ms, snapshot.at_ms), kind: "num" },
-          { name: "Time to drain", cell: (one) => seconds(one.work_s), kind: "num" },
           mayAct && { name: "", kind: "acts", cell: (one) => html`<button @click=${() => pause(one)}>${one.paused ? "Resume" : "Pause"}</button>` },
         ],
       })}
       ${table({
         caption: "Longest-running tasks", rows: snapshot.longest, key: (one) => one.key, none: "No tasks are running.",
         columns: [
-          { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-          { name: "Handler", cell: (one) => `${one.handler} ${one.kind}`, kind: "break" },
+          { name: "Task", cell: (one) => taskLink(one.key), kind: "tight" },
+          { name: "Handler", cell: (one) => `${one.handler} ${one.kind}` },
           { name: "Lane", cell: (one) => one.lane, kind: "tight" },
-          { name: "Node", cell: (one) => one.node },
+          { name: "Runs on", cell: (one) => one.worker || one.node },
           { name: "Running for", cell: (one) => seconds(one.running_s), kind: "num" },
         ],
       })}

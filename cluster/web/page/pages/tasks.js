@@ -1,24 +1,35 @@
 // Recent runs, and the full history of one task.
 
-import { html, svg, nothing, table, attempts, errorLine, handlerLabel, withCode, figures, options, confirmAction } from "../parts.js";
+import { html, svg, nothing, table, attempts, errorLine, figures, filterForm, handlerLabel, placeholder, sinceMs, taskLink, wrappable, ERROR_FIELD, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
+import { actionButton, confirmAction } from "../actions.js";
 import { count, moment, exactly, seconds } from "../format.js";
+import { hashOf } from "../location.js";
 import { list } from "../server.js";
+import { DEAD_ACTIONS } from "./dead.js";
+import { DOUBT_ACTIONS } from "./doubts.js";
 import { job } from "./job.js";
 
 const STATES = {
   done: "succeeded", failed: "failed, will retry", dead: "failed permanently", abandoned: "abandoned, may have run",
-  cancelled: "cancelled", expired: "expired", "in doubt": "in doubt",
+  lost: "lost with its worker", cancelled: "cancelled", expired: "expired", "in doubt": "in doubt",
 };
-const SINCE = { "": "Any time", 900: "Last 15 minutes", 3600: "Last hour", 86400: "Last 24 hours" };
+const SINCE = [["", "Any time"], ["900", "Last 15 minutes"], ["3600", "Last hour"], ["86400", "Last 24 hours"]];
+const FIELDS = [
+  { name: "key", label: "Task key or ID" },
+  { name: "unique", label: "Idempotency key" },
+  HANDLER_FIELD,
+  TENANT_FIELD,
+  { name: "state", label: "State", choices: [["", "Any"], ...Object.entries(STATES)] },
+  ERROR_FIELD,
+  { name: "since", label: "Finished", choices: SINCE },
+];
 const stateClass = (state) => (state === "done" ? "good" : state === "cancelled" || state === "expired" ? "dim" : "bad");
 
-const filterOf = ({ handler, tenant, state, error, since, cursor }) => ({ handler, tenant, state, error, cursor, since_ms: since ? String(Date.now() - since * 1000) : "" });
+const filterOf = ({ handler, tenant, state, error, since, cursor }) => ({ handler, tenant, state, error, cursor, since_ms: sinceMs(since) });
+const toQuery = (values) => (values.key ? { key: values.key } : values.unique ? { unique: values.unique } : values);
 
-function search(event) {
-  event.preventDefault();
-  const params = Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, value.trim()]).filter(([, value]) => value));
-  location.hash = `tasks?${new URLSearchParams(params.key ? { key: params.key } : params.unique ? { unique: params.unique } : params)}`;
-}
+// The history has 0 for a run time under a millisecond, and for one that was not measured. A success is always measured.
+const runTime = (run) => (run.run_s ? seconds(run.run_s) : run.state === "done" && !run.error ? "< 1 ms" : "–");
 
 // A timeline of the task's runs, with one row per node. Short runs get a minimum width, so that they stay visible.
 function timeline(one) {
@@ -42,38 +53,43 @@ function event(one, run) {
 }
 
 function settlement(dead) {
-  if (dead.retried_as !== "0") return html`This task was retried as <a href="#tasks?key=${dead.retried_as}">task ${dead.retried_as}</a>.`;
-  return dead.settled ? `This task was ${dead.settled}.` : html`<a href="#dead?${new URLSearchParams({ handler: dead.handler })}">Retry or discard it</a>`;
+  if (dead.retried_as !== "0") return html`<p>This task was retried as ${taskLink(dead.retried_as, `task ${dead.retried_as}`)}.</p>`;
+  return dead.settled ? html`<p>This task was ${dead.settled}.</p>` : nothing;
 }
 
-// Links each "task 123" in a sentence to the page of that task.
-const withTaskLinks = (text) =>
-  text.split(/\btask (\d+)\b/).map((part, index) => (index % 2 ? html`<a href="#tasks?key=${part}">task ${part}</a>` : withCode(part)));
+// A sentence is plain text, unless the node says that each "task 123" in it is a reference.
+function explanation({ text, refers_to_tasks: refersToTasks }) {
+  const sentence = text.charAt(0).toUpperCase() + text.slice(1);
+  return html`<p>${refersToTasks ? sentence.split(/\btask (\d+)\b/).map((part, index) => (index % 2 ? taskLink(part, `task ${part}`) : part)) : sentence}</p>`;
+}
 
-function detail(one, { mayAct, reload }) {
-  const cancel = async () => {
-    const isDone = await confirmAction(`Cancel task ${one.key}? A running task is interrupted and may already have had part of its effect.`, "Cancel task", { act: "cancel", keys: [one.key] });
-    if (isDone) reload();
-  };
-  const runNow = async () => {
-    if (await confirmAction(`Run task ${one.key} now, instead of at ${moment(one.due_ms)}?`, "Run now", { act: "run-now", keys: [one.key] })) reload();
-  };
-  const correct = async (event) => {
+function buttons(one) {
+  const what = `task ${one.key}`, keys = [one.key];
+  const ofList = (actions) => actions.map(({ act, label, question }) => actionButton(label, question(what), label, { act, keys }));
+  if (one.dead) return one.dead.settled ? [] : ofList(DEAD_ACTIONS);
+  if (one.doubt) return ofList(DOUBT_ACTIONS);
+  if (!["delayed", "waiting", "running", "retrying"].includes(one.state)) return [];
+  return [
+    one.due_ms ? actionButton("Run now", `Run ${what} now, instead of at ${moment(one.due_ms)}?`, "Run now", { act: "run-now", keys }) : nothing,
+    actionButton("Cancel", `Cancel ${what}? A running task is interrupted and may already have had part of its effect.`, "Cancel task", { act: "cancel", keys }),
+  ];
+}
+
+function detail(one, { mayAct }) {
+  const correct = (event) => {
     event.preventDefault();
     const params = { act: "dead-correct", key: one.key, args: event.target.elements.args.value };
-    if (await confirmAction(`Retry task ${one.key} with these arguments? It runs as a new task with a new key.`, "Retry", params)) reload();
+    confirmAction(`Retry task ${one.key} with these arguments? It runs as a new task with a new key.`, "Retry", params);
   };
   const taskOptions = Object.entries(one.options).map(([name, value]) => (name.endsWith("_ms") ? [name.slice(0, -3), moment(value)] : [name, value]));
-  const isOpen = ["delayed", "waiting", "running", "retrying"].includes(one.state);
   const progress = one.progress, more = one.dead ?? one.doubt, argumentsText = more?.arguments ?? one.arguments;
-  return html`<p><a href="#tasks">Recent runs</a></p><h2>${one.handler} ${one.key}: ${one.state}</h2>
+  return html`<p><a href="#tasks">Recent runs</a></p><h2>${wrappable(one.handler)} ${one.key}: ${one.state}</h2>
     ${taskOptions.length ? figures(taskOptions) : nothing}
-    ${one.whys.map((text) => html`<p>${withTaskLinks(text.charAt(0).toUpperCase() + text.slice(1))}</p>`)}
+    ${one.whys.map(explanation)}
     ${progress ? html`<p>Progress: ${progress.done}${progress.total ? ` of ${progress.total}` : ""} ${progress.note}</p>` : nothing}
-    ${mayAct && isOpen ? html`<div class="tools">${one.due_ms ? html`<button @click=${runNow}>Run now</button>` : nothing}<button @click=${cancel}>Cancel</button></div>` : nothing}
-    ${one.dead ? html`<p>${settlement(one.dead)}</p>` : nothing}
-    ${one.doubt ? html`<p><a href="#doubts">Resolve this task</a></p>` : nothing}
-    ${job(one, { mayAct, reload })}
+    ${mayAct ? html`<div class="tools">${buttons(one)}</div>` : nothing}
+    ${one.dead ? settlement(one.dead) : nothing}
+    ${job(one, { mayAct })}
     ${one.runs.length ? html`${one.dependencies || one.dependents?.count ? html`<h2>Runs</h2>` : nothing}${timeline(one)}` : nothing}
     <ol class="life">
       ${one.submitted_ms ? html`<li><b>Accepted</b> <span class="dim" title=${exactly(one.submitted_ms)}>${moment(one.submitted_ms)}</span></li>` : nothing}
@@ -92,48 +108,32 @@ function recentRuns(data, query) {
   const note = [
     data.back_to_ms ? `Newest first, searched back to ${moment(data.back_to_ms)}.` : "",
     data.left_out ? `${count(data.left_out)} more successful runs were not recorded individually, because of high throughput.` : "",
-  ].join(" ");
+  ].join(" ").trim();
   return html`${table({
     caption: "Recent runs", note, rows: data.runs, key: (one) => `${one.key} ${one.attempt} ${one.ended_ms}`, none: "No runs match the filter.",
     columns: [
-      { name: "Task", cell: (one) => html`<a href="#tasks?key=${one.key}">${one.key}</a>`, kind: "tight" },
-      { name: "Handler", cell: handlerLabel, kind: "break" },
+      { name: "Task", cell: (one) => taskLink(one.key), kind: "tight" },
+      { name: "Handler", cell: handlerLabel },
       { name: "State", cell: (one) => html`<span class=${stateClass(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
       { name: "Finished", cell: (one) => html`<span title=${exactly(one.ended_ms)}>${moment(one.ended_ms)}</span>`, kind: "tight" },
-      { name: "Run time", cell: (one) => (one.run_s ? seconds(one.run_s) : "< 1 ms"), kind: "num" },
+      { name: "Run time", cell: runTime, kind: "num" },
       { name: "Attempt", cell: (one) => one.attempt || "", kind: "num" },
       { name: "Node", cell: (one) => one.node },
       { name: "Error", cell: (one) => errorLine(one.error), kind: "whole" },
     ],
-  })}${data.cursor ? html`<p><a href="#tasks?${new URLSearchParams({ ...query, cursor: data.cursor })}">Older runs</a></p>` : nothing}`;
+  })}${data.cursor ? html`<p><a href=${hashOf("tasks", { ...query, cursor: data.cursor })}>Older runs</a></p>` : nothing}`;
 }
 
 const isOneTask = (query) => Boolean(query.key || query.unique);
-// The node resolves several forms of ID to a key, so an answer is matched with the text that was looked up.
-const lookupOf = (query) => JSON.stringify([query.key || "", query.unique || ""]);
-
-async function load(query) {
-  const answer = isOneTask(query) ? list("task", { key: query.key, unique: query.unique, zone_s: -60 * new Date().getTimezoneOffset() }) : list("runs", filterOf(query));
-  return { ...(await answer), lookup: lookupOf(query) };
-}
 
 export default {
   title: "Tasks",
   isSteady: isOneTask,
-  load,
+  load: (query) => isOneTask(query)
+    ? list("task", { key: query.key, unique: query.unique, zone_s: -60 * new Date().getTimezoneOffset() })
+    : list("runs", filterOf(query)),
   view(context) {
-    const { data, query, loading, reload } = context;
-    const isOfQuery = data?.lookup === lookupOf(query);
-    return html`<form role="search" @submit=${search}>
-        <label>Task key or ID<input name="key" .value=${query.key ?? ""}></label>
-        <label>Idempotency key<input name="unique" .value=${query.unique ?? ""}></label>
-        <label>Handler<input name="handler" .value=${query.handler ?? ""}></label>
-        <label>Tenant<input name="tenant" .value=${query.tenant ?? ""}></label>
-        <label>State<select name="state">${options({ "": "Any", ...STATES }, query.state)}</select></label>
-        <label>Error contains<input type="search" name="error" .value=${query.error ?? ""}></label>
-        <label>Finished<select name="since">${options(SINCE, query.since)}</select></label>
-        <button class="strong">Search</button><button type="button" @click=${reload}>Refresh</button>
-      </form>
-      ${!isOfQuery ? html`<p class="none">${loading ? "Loading…" : ""}</p>` : isOneTask(query) ? detail(data, context) : recentRuns(data, query)}`;
+    const { data, query } = context;
+    return html`${filterForm(context, FIELDS, toQuery)}${!data ? placeholder(context) : isOneTask(query) ? detail(data, context) : recentRuns(data, query)}`;
   },
 };

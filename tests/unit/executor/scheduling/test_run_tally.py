@@ -41,11 +41,9 @@ def test_a_quantile_lies_in_the_span_of_its_value(values: list[float], share: fl
     histogram = Histogram()
     for value in values:
         histogram.add(value)
-    found, true = histogram.quantile_s(share), sorted(values)[max(0, -int(-share * len(values) // 1) - 1)]
-    assert found is not None
-    edges = (0.0, *EDGES_S)
-    span = next((number for number, edge in enumerate(edges[1:]) if true <= edge), len(EDGES_S) - 1)
-    assert edges[span] <= found <= edges[span + 1] or true > EDGES_S[-1]
+    true = sorted(values)[max(0, -int(-share * len(values) // 1) - 1)]
+    span = next((number for number, edge in enumerate(EDGES_S) if true <= edge), len(EDGES_S))
+    assert histogram.quantile_bucket(share) == span
 
 
 def test_histograms_add_up_and_tell_what_came_since() -> None:
@@ -56,4 +54,4 @@ def test_histograms_add_up_and_tell_what_came_since() -> None:
     one.include(other)
     since = one.since(before)
     assert (one.count, since.count, since.sum_s) == (4, 1, 100.0)
-    assert Histogram().quantile_s(0.5) is None
+    assert Histogram().quantile_bucket(0.5) is None
