@@ -78,7 +78,7 @@ def _task_alarms(nodes: Sequence[NodeResponse[NodeView]], handlers: HandlersView
     # These counters are cluster-wide, so any node's will do.
     counters = next((response.value.counters for response in nodes if response.value is not None), {})
     if doubts := counters.get("in_doubt", 0):
-        text = f"{_tasks_are(doubts)} in doubt: the outcome is unknown, and an operator must resolve it."
+        text = f"{_tasks_are(doubts)} in doubt, with an unknown outcome, until an operator decides."
         yield Alarm(Severity.WARNING, text, "doubts")
     if dead := counters.get("dead_open", 0):
         yield Alarm(

@@ -113,8 +113,9 @@ class TopicChores(WatchedThread):
         version = lag.ends, self._ledger.statistics().executed_count
         if count.needs_scan(version, time.monotonic()):
             cpu_before_s = time.thread_time()
-            obsolete = self._delayed_tasks.obsolete_offsets()
-            count.scanned(obsolete, version, time.monotonic(), time.thread_time() - cpu_before_s)
+            with suppress(Unavailable):  # the previous scan still gives an upper bound
+                obsolete = self._delayed_tasks.obsolete_offsets()
+                count.scanned(obsolete, version, time.monotonic(), time.thread_time() - cpu_before_s)
         return count.tasks(lag.open, lag.ends)
 
     def _run_as_leader(self) -> None:

@@ -241,7 +241,7 @@ class HostedWorkers:
 
     def _end(self, workers: Sequence[ConnectedWorker], why: str, *, may_be_running: bool = True) -> None:
         for worker in (each for each in workers if each in self.connected):
-            is_lost = not may_be_running and not worker.has_said_goodbye
+            is_lost = not (may_be_running or worker.has_said_goodbye or self._has_moved(worker))
             attempts = self._claimed_attempts(worker) if is_lost else []  # `stop` takes the records back
             worker.stop(why, may_be_running=may_be_running)
             if is_lost:
@@ -252,6 +252,11 @@ class HostedWorkers:
                 for name, counts in self._ended_counts.items():
                     counts.update(_COUNTS[name](worker))
             _log.info("worker_detached worker=%s session=%d why=%s", worker.name, worker.registration.session, why)
+
+    def _has_moved(self, worker: ConnectedWorker) -> bool:
+        """Return whether the session went on with a later connection, whose host knows how it ended."""
+        session, epoch = worker.registration[:2]
+        return any(each.session == session and each.epoch > epoch for each in self.catalog.table.workers.values())
 
     def _claimed_attempts(self, worker: ConnectedWorker) -> list[tuple[int, Envelope, int]]:
         """Return the key, envelope and attempt number of each task that the worker's session still holds."""

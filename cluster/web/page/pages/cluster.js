@@ -76,7 +76,7 @@ export default {
     const backlogTasks = backlog.reduce((sum, one) => sum + one.tasks, 0);
     const workers = [...(live.workers?.workers ?? []).filter((one) => !snapshot.lost_workers.some((lost) => lost.session === one.session)), ...snapshot.lost_workers];
     const times = (name, p50, p95) => chart({
-      name: `${name} (upper bounds)`, times: past.begin_ms, shown: seconds, redraw,
+      name: `${name} (upper bounds)`, times: past.begin_ms, shown: (value) => (value < 1 ? seconds(value) : `${count(value)} s`), redraw,
       lines: [percentileLine("p50", "main-line", p50), percentileLine("p95", "other-line", p95)],
     });
     return html`

@@ -296,6 +296,16 @@ def test_what_is_known_of_a_key_decides_what_is_told(
     assert told(one, begun) == expected
 
 
+@pytest.mark.parametrize(("session", "silent", "words"), [(2, [], "b is gone"), (1, ["a"], "a is not responding")])
+def test_the_caller_need_not_ask_again_for_a_task_whose_worker_is_away(
+    session: int, silent: list[str], words: str
+) -> None:
+    facts = known(state=ClaimState.HELD, session=session)
+    answer = decide_answer(facts, {}, SESSIONS.__getitem__, silent_nodes=silent, attempt=3, worker_sessions={1, 2})
+    assert answer.state is CancelState.RUNNING
+    assert answer.why == f"{words}, so the task will be cancelled when a worker takes it over"
+
+
 def test_while_a_node_is_silent_nobody_says_that_it_does_not_run_there() -> None:
     answer = decide_answer(known(), {}, SESSIONS.__getitem__, silent_nodes=["c", "b"], attempt=0)
     assert (answer.state, bool(answer)) == (CancelState.UNSURE, False)

@@ -199,6 +199,12 @@ def test_failures_and_attempts_without_a_word_stand_beside_the_end() -> None:
     assert found["unseen-attempt"].startswith("attempt 2 has no recorded outcome")
 
 
+def test_a_lost_attempt_names_its_worker() -> None:
+    found = told(TaskState.DONE, runs=[run("done", 2), run("lost", 1, node="w1")])
+    assert found.keys() == {"done", "lost-attempt"}
+    assert found["lost-attempt"].startswith("attempt 1 has no outcome: its worker w1 was lost at 12:00:00")
+
+
 @pytest.mark.parametrize("cause", Cause)
 def test_every_recorded_reason_is_told_with_its_code(cause: Cause) -> None:
     whys = told(TaskState.WAITING, lane="cpu-short", reasons=[Reason(cause, "because", until_ms=NOW + HOUR)])
