@@ -20,12 +20,13 @@ from quorate.cluster.web.lists import SHOWN_MAX
 from tests import commands
 from tests.clusters import Clusters
 from tests.integration.web.page_browser import Shop, checked_page, chromium, confirm
-from tests.integration.web.page_handlers import LONG_NAME
 from tests.integration.web.web_node import TOKENS
 from tests.waiting import WITHIN_S, each_in_time, until
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.slow]
 
+# As in `page_handlers.py`, which must not be imported here: its handlers' names clash with those of other tests.
+LONG_NAME = "shop.integrations.marketplaces.synchronization.tasks.download_all_supplier_catalogues"
 VIEWING_BUTTONS = {"Search", "Refresh", "Show use"}
 
 
