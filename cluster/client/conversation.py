@@ -261,7 +261,12 @@ class Conversation:
             pauses = 0
             while part:
                 request = pb.CancelRequest(keys=part, is_forced=is_forced)
-                address, response = yield from self._call("Cancel", request, deadline)
+                try:
+                    address, response = yield from self._call("Cancel", request, deadline)
+                except Unavailable:
+                    if part[0] not in answers:
+                        raise
+                    break  # the cancellation is recorded, and its answer remains `UNSURE`
                 answers |= {one.key: wire.cancellation_from_message(one) for one in response.tasks}
                 part = [key for key in part if answers[key].state is CancelState.UNSURE]
                 if part:
