@@ -10,21 +10,25 @@ A bulk action never takes a filter, because more tasks may match it by the time 
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
+from datetime import datetime, timedelta, timezone
 from typing import Any
 
 from quorate.cluster.client.administration.newest_dead import NewestDead
 from quorate.cluster.client.async_client import AsyncClient
 from quorate.cluster.client.submitting.json_tasks import call_text
 from quorate.cluster.clocks import wall_clock_ms
+from quorate.cluster.values.argument_text import arguments_text
 from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.limit_subjects import handler_in, named_limit_warning
+from quorate.cluster.values.query_text import parse_query
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.values.task_ids import key_or_alias, parse_key, unknown_task
-from quorate.cluster.values.views import DeadFilter, DoubtView, RunView, TaskFilter, WhyView
+from quorate.cluster.values.views import DeadFilter, DeadView, DoubtView, RunView, TaskFilter, WhyView
 from quorate.cluster.web.node_calls import PageClient
 from quorate.cluster.web.snapshots import Json
 
@@ -37,7 +41,7 @@ RESULT_TIMEOUT_S = 2.0
 NEXT_FIRINGS = 3
 TEXT_CHARACTERS_MAX = 20_000  # of arguments, results and output
 
-KEY_FIELDS = ("key", "last_key", "retry_of", "retried_as")
+KEY_FIELDS = ("key", "last_key", "parent", "retry_of", "retried_as")
 # The explanations in which "task 123" is a reference to a task. The others can quote a user's text, such as an error.
 REFERRING_CODES = ("order", "after", "duplicate")
 
@@ -47,12 +51,12 @@ QueryParams = Mapping[str, str]
 async def runs(client: AsyncClient, params: QueryParams) -> Json:
     """Return recently finished runs, newest first, and the `cursor` at which to continue.
 
-    In the result, "back_to_ms" is how far back the search reached. "left_out" counts the successful runs that were not
-    recorded individually, because of high throughput. "is_kept" is false if the cluster keeps no history.
+    In the result, "back_to_ms" is how far back the search reached. "left_out" counts the runs that were not recorded,
+    because of high throughput. "is_kept" is false if the cluster keeps no history.
     """
     deadline = time.monotonic() + SEARCH_TIMEOUT_S
     texts: dict[str, Any] = _search_texts(params, "handler", "tenant", "state", "error")
-    task_filter = TaskFilter(since_ms=_time_ms(params, "since_ms"), **texts)
+    task_filter = TaskFilter(since_ms=_number(params, "since_ms"), **texts)
     found, left_out = list[RunView](), 0
     async for page in client.history(task_filter, cursor=params.get("cursor", ""), limit=SHOWN_MAX):
         found += page.runs
@@ -68,15 +72,21 @@ async def runs(client: AsyncClient, params: QueryParams) -> Json:
     }
 
 
+async def search(client: AsyncClient, params: QueryParams) -> Json:
+    """Return one page of the tasks that match the search "q". The browser requests the next page by its "cursor"."""
+    zone = timezone(timedelta(seconds=_zone_s(params) or 0))
+    query, limit = parse_query(params.get("q", ""), datetime.now(zone)), _number(params, "limit")
+    page = await anext(client.search(query, cursor=params.get("cursor", ""), limit=limit or SHOWN_MAX))
+    return {**asdict(page), "tasks": [_json(found) | {"state": found.state.value} for found in page.tasks]}
+
+
 async def task(client: AsyncClient, params: QueryParams) -> Json:
     """Return everything that is known about one task."""
     unique = params.get("unique", "")
     key = await client.find_unique(unique) if unique else await _find(client, params.get("key", ""))
     if not key:
         raise Refused(f"no task has the idempotency key {unique[:100]!r}, or its deduplication window has ended")
-    zone = params.get("zone_s", "")  # the browser's UTC offset in seconds
-    zone_s = int(zone) if zone.removeprefix("-").isdecimal() and len(zone) < 7 else None
-    view, status = await client.explain(key, zone_s=zone_s, with_dependents=True), await client.status(key)
+    view, status = await client.explain(key, zone_s=_zone_s(params), with_dependents=True), await client.status(key)
     details: Json = {
         "key": str(key),
         "unique": unique,
@@ -89,9 +99,12 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
         "node": status.node,
         "due_ms": status.due_ms,
         "traceback": _truncated(view.traceback),
-        "arguments": None if view.arguments is None else arguments_text(view.arguments),
+        "arguments": None if view.arguments is None else _truncated(call_text(view.arguments)),
         "progress": None if status.progress is None else asdict(status.progress),
     }
+    if (described := view.description) is not None:
+        details |= {name: str(other) for name in ("parent", "retry_of") if (other := getattr(described, name))}
+        details["arguments"] = details["arguments"] or described.arguments_text
     if (dependencies := view.dependencies) is not None:
         details["dependencies"] = {"counts": asdict(dependencies.counts), "dead": list(map(str, dependencies.dead))}
     if (dependents := view.dependents) is not None:
@@ -107,12 +120,12 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
                 details["no_result"] = str(error)
         case TaskState.DEAD:
             async for page in client.dead(DeadFilter(keys=(key,)), with_arguments=True):
-                details |= next(({"dead": _json(entry)} for entry in page.tasks), {})
+                details |= next(({"dead": _with_arguments(entry)} for entry in page.tasks), {})
             if "dead" in details:  # the page has its own buttons, or says that the task was retried or discarded
-                details["whys"] = _whys([why for why in view.whys if why.code != "advice"])
+                details["whys"] = _whys([why for why in view.whys if why.code not in ("advice", "retried")])
         case TaskState.IN_DOUBT:
             async for doubts in client.doubts([key], with_tasks=True):
-                details |= next(({"doubt": _json(entry)} for entry in doubts.doubts), {})
+                details |= next(({"doubt": _with_arguments(entry)} for entry in doubts.doubts), {})
     return details
 
 
@@ -123,7 +136,7 @@ async def dead(client: AsyncClient, params: QueryParams) -> Json:
     """
     deadline, listed = time.monotonic() + SEARCH_TIMEOUT_S, _as_listed(params)
     newest = NewestDead(SHOWN_MAX)
-    async for page in client.dead(_dead_filter(params), with_arguments=True, newest=SHOWN_MAX):
+    async for page in client.dead(_dead_filter(params), newest=SHOWN_MAX):
         newest.add(page)
         if time.monotonic() >= deadline:
             break
@@ -158,12 +171,10 @@ async def unfinished(client: AsyncClient, params: QueryParams) -> Json:
     """Return one page of the tasks in a state, and the `cursor` at which to continue."""
     deadline, state = time.monotonic() + SEARCH_TIMEOUT_S, params.get("state", "waiting")
     filters = _search_texts(params, "handler", "tenant", "cursor")
-    async for page in client.unfinished(state, with_arguments=True, limit=UNFINISHED_SHOWN, **filters):
+    async for page in client.unfinished(state, limit=UNFINISHED_SHOWN, **filters):
         if page.tasks or time.monotonic() >= deadline:
             break
-    tasks = [
-        _json(view) | ({"arguments": "(too large to list)"} if view.arguments is None else {}) for view in page.tasks
-    ]
+    tasks = list(map(_json, page.tasks))
     return {"state": state, "tasks": tasks, "cursor": page.cursor, "is_complete": page.is_complete}
 
 
@@ -211,7 +222,8 @@ def _matching_doubts(views: Sequence[DoubtView], params: QueryParams) -> list[Do
 
 
 async def schedules(client: AsyncClient, params: QueryParams) -> Json:
-    return {"schedules": list(map(_json, await client.schedules.list(coming=NEXT_FIRINGS)))}
+    views = await client.schedules.list(coming=NEXT_FIRINGS)
+    return {"schedules": [_json(view) | {"arguments": arguments_text(view.arguments)} for view in views]}
 
 
 async def limits(client: AsyncClient, params: QueryParams) -> Json:
@@ -236,6 +248,7 @@ async def known_handlers(client: AsyncClient) -> set[str]:
 
 LISTS: Mapping[str, Callable[[PageClient, QueryParams], Awaitable[Json]]] = {
     "runs": runs,
+    "search": search,
     "task": task,
     "dead": dead,
     "dead-names": dead_names,
@@ -266,7 +279,7 @@ def key_of(text: str) -> int:
 
 def _dead_filter(params: QueryParams) -> DeadFilter:
     texts: dict[str, Any] = _search_texts(params, "handler", "tenant", "error", "outcome")
-    return DeadFilter(since_ms=_time_ms(params, "since_ms"), **texts)
+    return DeadFilter(since_ms=_number(params, "since_ms"), **texts)
 
 
 def _search_texts(params: QueryParams, *names: str) -> dict[str, Any]:
@@ -280,7 +293,7 @@ def _as_listed(params: QueryParams) -> Json:
 
 
 def _was_listed(at_ms: int, params: QueryParams) -> bool:
-    return at_ms <= (_time_ms(params, "until_ms") or at_ms)
+    return at_ms <= (_number(params, "until_ms") or at_ms)
 
 
 def _selection(names: Sequence[str], *, is_complete: bool) -> Json:
@@ -292,14 +305,15 @@ def _whys(whys: Sequence[WhyView]) -> list[Json]:
     return [{"text": why.sentence, "refers_to_tasks": why.code in REFERRING_CODES} for why in whys]
 
 
-def _time_ms(params: QueryParams, name: str) -> int:
+def _number(params: QueryParams, name: str) -> int:
     text = params.get(name, "")
     return int(text[:18]) if text.isascii() and text.isdecimal() else 0
 
 
-def arguments_text(arguments: bytes | None) -> str:
-    """Format encoded arguments as in a call, such as `1, to="a"`."""
-    return "" if arguments is None else _truncated(call_text(arguments))
+def _zone_s(params: QueryParams) -> int | None:
+    """Return the browser's UTC offset in seconds."""
+    zone = params.get("zone_s", "")
+    return int(zone) if re.fullmatch("-?[0-9]{1,5}", zone) and abs(int(zone)) < 86_400 else None
 
 
 def as_text(value: Any) -> str:
@@ -313,8 +327,16 @@ def _truncated(text: str) -> str:
 
 
 def _json(view: Any) -> Json:
-    """Return the fields of a view, with its task keys and arguments as text."""
-    shown = {
-        name: str(value) if name in KEY_FIELDS else value for name, value in asdict(view).items() if name != "metadata"
-    }
-    return shown | ({"arguments": arguments_text(view.arguments)} if "arguments" in shown else {})
+    """Return the fields of a view, with its task keys as text. Lists show only the description of the arguments."""
+    return asdict(
+        view,
+        dict_factory=lambda fields: {
+            name: str(value) if name in KEY_FIELDS else value
+            for name, value in fields
+            if name not in ("metadata", "arguments")
+        },
+    )
+
+
+def _with_arguments(view: DeadView | DoubtView) -> Json:
+    return _json(view) | {"arguments": "" if view.arguments is None else _truncated(call_text(view.arguments))}

@@ -11,6 +11,7 @@ import queues from "./pages/queues.js";
 import lanes from "./pages/lanes.js";
 import handlers from "./pages/handlers.js";
 import tasks from "./pages/tasks.js";
+import search, { searchBox } from "./pages/search.js";
 import dead from "./pages/dead.js";
 import delayed from "./pages/delayed.js";
 import doubts from "./pages/doubts.js";
@@ -18,9 +19,10 @@ import schedules from "./pages/schedules.js";
 import limits from "./pages/limits.js";
 
 // Each page module exports a `title` and `view(context)`. It may also list the `live` parts that the node streams to it,
-// and `load(query)` its data. `context.data` is null or belongs to `context.query`, never to an earlier query. The data is
-// loaded again after each action, periodically if `isSteady(query)`, and whenever `version(live, query)` changes.
-const pages = { "": cluster, queues, lanes, handlers, tasks, delayed, dead, doubts, schedules, limits };
+// and `load(query, show)` its data, passing any early part of it to `show`. `context.data` is null or belongs to
+// `context.query`, never to an earlier query. The data is loaded again after each action, periodically if
+// `isSteady(query)`, and whenever `version(live, query)` changes.
+const pages = { "": cluster, queues, lanes, handlers, tasks, delayed, dead, doubts, schedules, limits, search };
 const state = { visitor: undefined, signInError: "", live: {}, errors: {}, data: null, loadError: "", loading: false, lostAt: 0, name: "", query: {} };
 const live = new Live(
   (part, update) => {
@@ -68,7 +70,7 @@ function route() {
   showStatus("");
   const isSearch = state.name === leftName && document.activeElement?.closest("[role=search]");
   afterRender.push(() => {
-    for (const form of document.querySelectorAll("#main form")) form.reset();
+    for (const form of document.querySelectorAll("form")) form.reset();
     if (visit || !isSearch) scrollTo(0, visit?.scrollY ?? 0);
   });
   document.title = `${pages[state.name].title} · Quorate`;
@@ -91,7 +93,13 @@ async function load() {
   if (!page.load) return;
   redraw();
   try {
-    const data = await page.load(state.query);
+    const isFirst = !state.data; // a page that is loaded again keeps its rows until it has all
+    const show = (data) => {
+      if (number === latestLoad && isFirst) state.data = data;
+      redraw();
+      return number === latestLoad;
+    };
+    const data = await page.load(state.query, show);
     if (number === latestLoad) Object.assign(state, { data, loadError: "" });
   } catch (error) {
     if (number === latestLoad) state.loadError = state.data ? `The data shown is out of date: ${error.message}` : error.message;
@@ -183,7 +191,8 @@ function frame() {
     <header><div class="bar">
       <a class="skip" href="#main" @click=${toContent}>Skip to content</a>
       <h1>Quorate</h1>
-      <nav aria-label="Pages">${Object.entries(pages).map(([name, one]) => link(name, one))}</nav>
+      <nav aria-label="Pages">${Object.entries(pages).map(([name, one]) => (one.isUnlisted ? nothing : link(name, one)))}</nav>
+      ${searchBox(state)}
       <span class="who">${state.live.summary?.node ?? ""}
         ${state.visitor.has_token ? html`· ${state.visitor.name} <button class="link" @click=${signOutAndReload}>Sign out</button>` : nothing}
         ${state.visitor.may_act ? nothing : "· read only"}</span>

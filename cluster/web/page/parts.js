@@ -3,7 +3,7 @@
 import { html, svg, nothing } from "./lit/lit-html.js";
 import { repeat } from "./lit/directives/repeat.js";
 import { bucket, count, firstLine, moment, plural } from "./format.js";
-import { navigate } from "./location.js";
+import { hashOf, navigate } from "./location.js";
 
 export { html, svg, nothing, repeat };
 
@@ -80,6 +80,17 @@ export function handlerLabel(one) {
   const tenant = one.tenant ?? one.description?.tenant;
   return `${one.handler} ${one.kind}${tenant ? ` (${tenant})` : ""}`;
 }
+
+export const searchLink = (field, value, text = value) => html`<a href=${hashOf("search", { q: `${field}:${/\s/.test(value) ? `"${value}"` : value}` })}>${wrappable(text)}</a>`;
+
+export const tagLinks = (tags) => tags.map((tag) => html`<span class="tag">${searchLink("tag", tag)}</span> `);
+
+// The short description of the arguments, in which secrets are masked, and the tags. A run has these fields itself.
+function argumentsCell(one) {
+  const { arguments_text: text = "", tags = [] } = one.description ?? one;
+  return html`<span class="mono">${wrappable(text)}</span>${tags.length ? html`<div>${tagLinks(tags)}</div>` : nothing}`;
+}
+export const ARGUMENTS_COLUMN = { name: "Arguments", cell: argumentsCell, kind: "whole" };
 
 export const errorLine = (text) => html`<span title=${text || ""}>${wrappable(firstLine(text))}</span>`;
 

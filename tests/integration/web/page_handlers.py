@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from quorate import Retry, RetryLater, handler
+from quorate import Client, Retry, RetryLater, handler
 from quorate.executor import Context
 
 LONG_NAME = "shop.integrations.marketplaces.synchronization.tasks.download_all_supplier_catalogues"
@@ -49,6 +49,18 @@ def report(day: str) -> None:
     """Run until the task is cancelled."""
     while True:
         time.sleep(30)
+
+
+@handler(retry=None)
+def confirm_order(order: int, password: str, fails: bool = False) -> None:
+    if fails:
+        raise ValueError("not confirmed\nthe mailbox is full")
+
+
+@handler
+def ship_order(order: int) -> None:
+    with Client() as client:
+        client.submit(confirm_order, order, "hunter2", fails=True)
 
 
 @handler

@@ -108,6 +108,40 @@ def test_repeated_clicks_and_keys_apply_an_action_once(page: Page, shop: Shop) -
     expect(page.get_by_role("main")).to_be_focused()
 
 
+def test_one_box_finds_an_order_and_leads_to_its_job_and_its_retry(page: Page, shop: Shop) -> None:
+    shop.client.submit_many("confirm_order", [(880_000 + number, "hunter2") for number in range(200)]).wait(WITHIN_S)
+    parent = shop.client.options(tags=["job <7>"]).submit("ship_order", 880_042)
+    later = shop.client.submit("confirm_order", 880_042, "hunter2", delay_s=3600)
+    shop.client.cancel([later.key])
+    until(lambda: sum(len(one.tasks) for one in shop.client.search("880042 state:dead")), "the subtask is dead")
+    until(lambda: shop.client.explain(later.key).handler, "the cancellation is described")
+    box, rows = page.get_by_label("Find a task"), page.get_by_role("row").filter(has_text="880042")
+    show(page, shop, "limits")
+    box.fill("880042 ")
+    box.press("Enter")
+    expect(page.get_by_text(re.compile("4 tasks. Searched the history back to"))).to_be_visible()
+    for state in ("done", "dead", "cancelled"):
+        expect(rows.filter(has_text="880042, ***").get_by_text(state, exact=True)).to_be_visible()
+    assert "hunter2" not in page.content()
+    rows.get_by_role("link", name="job <7>").first.click()
+    expect(box).to_have_value('tag:"job <7>"')
+    expect(rows).to_have_count(2)
+    box.fill("mailbox is full")
+    box.press("Enter")
+    expect(rows).to_have_count(1)
+    rows.get_by_role("link").first.click()
+    expect(page.get_by_role("link", name=f"task {parent.key}")).to_be_visible()
+    button(page, "Retry").click()
+    confirm(page, "Retry")
+    page.get_by_text("This task was retried as").get_by_role("link").click()
+    expect(page.get_by_text("This is a retry of")).to_be_visible()
+    show(page, shop, f"tasks?key={later.key}")
+    expect(page.get_by_text("confirm_order(880042, ***)")).to_be_visible()
+    box.fill("state:gone")
+    box.press("Enter")
+    expect(page.get_by_role("alert")).to_contain_text("unknown state 'gone'")
+
+
 def test_a_bulk_action_states_its_count_and_spares_tasks_that_die_later(page: Page, shop: Shop) -> None:
     tenant, count = "bulk", TASKS_MAX + 1  # more than the list shows, and than one call takes
     reject(shop, *["early"] * count, tenant=tenant)

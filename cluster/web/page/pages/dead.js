@@ -1,6 +1,6 @@
 // The dead-letter queue, with actions to retry or discard selected tasks or all that match a filter.
 
-import { html, nothing, table, attempts, errorLine, filterForm, handlerLabel, placeholder, sinceMs, taskLink, ERROR_FIELD, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
+import { html, nothing, table, attempts, errorLine, filterForm, handlerLabel, placeholder, sinceMs, taskLink, ARGUMENTS_COLUMN, ERROR_FIELD, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
 import { BulkList } from "../choice.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
@@ -17,7 +17,7 @@ const nameOf = (one) => (one.key === "0" ? one.place : one.key);
 
 const detailsCell = (one) => html`<details>
   <summary>${errorLine(one.error)}${one.outcome === "abandoned" ? html` <span class="odd">may have run</span>` : nothing}</summary>
-  <pre>${one.handler}(${one.arguments})</pre><pre>${one.error}</pre>${attempts(one.attempts)}</details>`;
+  <pre>${one.error}</pre>${attempts(one.attempts)}</details>`;
 
 function results(context) {
   const bulk = new BulkList("dead", context, nameOf);
@@ -28,6 +28,7 @@ function results(context) {
       bulk.column(),
       { name: "Task", cell: (one) => (one.key === "0" ? one.place : taskLink(one.key)), kind: "tight" },
       { name: "Handler", cell: handlerLabel },
+      ARGUMENTS_COLUMN,
       { name: "Failed at", cell: (one) => html`<span title=${exactly(one.died_ms)}>${moment(one.died_ms)}</span>`, kind: "tight" },
       { name: "Attempts", cell: (one) => count(one.attempts.at(-1)?.attempt), kind: "num" }, // a long history has gaps
       { name: "Error", cell: detailsCell, kind: "whole" },

@@ -1,6 +1,6 @@
 // Delayed tasks and tasks that are waiting for a retry.
 
-import { html, table, errorLine, filterForm, placeholder, taskLink, ERROR_FIELD, HANDLER_FIELD } from "../parts.js";
+import { html, table, errorLine, filterForm, handlerLabel, placeholder, taskLink, ARGUMENTS_COLUMN, ERROR_FIELD, HANDLER_FIELD } from "../parts.js";
 import { BulkList } from "../choice.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { list } from "../server.js";
@@ -18,7 +18,8 @@ function results(context) {
     columns: [
       bulk.column(),
       { name: "Task", cell: (one) => taskLink(one.key), kind: "tight" },
-      { name: "Handler", cell: (one) => `${one.handler} ${one.kind}` },
+      { name: "Handler", cell: handlerLabel },
+      ARGUMENTS_COLUMN,
       { name: "Due at", cell: (one) => html`<span title=${exactly(one.due_ms)}>${moment(one.due_ms)}</span>`, kind: "tight" },
       { name: "Due in", cell: (one) => seconds(Math.max(0, Math.round((one.due_ms - Date.now()) / 1000))), kind: "num" },
       { name: "Failed attempts", cell: (one) => (one.after ? count(one.after) : ""), kind: "num" },

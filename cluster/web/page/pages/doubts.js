@@ -1,6 +1,6 @@
 // Tasks whose outcome is unknown, and runs that may have taken effect twice.
 
-import { html, table, attempts, filterForm, placeholder, taskLink, ERROR_FIELD, HANDLER_FIELD } from "../parts.js";
+import { html, table, attempts, filterForm, placeholder, taskLink, ARGUMENTS_COLUMN, ERROR_FIELD, HANDLER_FIELD } from "../parts.js";
 import { BulkList } from "../choice.js";
 import { count, moment, exactly } from "../format.js";
 import { list } from "../server.js";
@@ -16,7 +16,7 @@ export const DOUBT_ACTIONS = [
   },
 ];
 
-const detailsCell = (one) => html`<details><summary>${one.why}</summary><pre>${one.handler}(${one.arguments})</pre>${attempts(one.attempts)}</details>`;
+const detailsCell = (one) => html`<details><summary>${one.why}</summary>${attempts(one.attempts)}</details>`;
 
 function results(context) {
   const { data } = context, bulk = new BulkList("doubts", context);
@@ -28,6 +28,7 @@ function results(context) {
         bulk.column(),
         { name: "Task", cell: (one) => taskLink(one.key), kind: "tight" },
         { name: "Handler", cell: (one) => one.handler || "unknown" },
+        ARGUMENTS_COLUMN,
         { name: "Since", cell: (one) => html`<span title=${exactly(one.since_ms)}>${moment(one.since_ms)}</span>`, kind: "tight" },
         { name: "Checked on", cell: (one) => one.node || "a former node" },
         { name: "Reason", cell: detailsCell, kind: "whole" },

@@ -1,13 +1,12 @@
 // Each handler's queue, and the tasks that are waiting, running, delayed or retrying.
 
-import { html, nothing, table, errorLine, filterForm, handlerLabel, placeholder, taskLink, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
+import { html, nothing, table, errorLine, filterForm, handlerLabel, placeholder, taskLink, ARGUMENTS_COLUMN, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
 import { confirmAction } from "../actions.js";
 import { hashOf } from "../location.js";
 import { ago, count, exactly, moment } from "../format.js";
 import { list } from "../server.js";
 
 const STATES = { waiting: "Waiting", running: "Running", delayed: "Delayed", retrying: "Retrying" };
-const ARGUMENTS_SHOWN = 160;
 const FIELDS = [{ name: "state", label: "State", choices: Object.entries(STATES) }, HANDLER_FIELD, TENANT_FIELD];
 
 const hash = (query) => hashOf("queues", query);
@@ -29,9 +28,6 @@ function counts(snapshot) {
   });
 }
 
-const call = ({ arguments: text }) =>
-  text.length > ARGUMENTS_SHOWN ? html`<details><summary class="mono">${text.slice(0, ARGUMENTS_SHOWN)}…</summary><pre>${text}</pre></details>` : html`<span class="mono">${text}</span>`;
-
 function tasks(data, { query, mayAct }) {
   const { state } = data;
   const isTimed = state === "delayed" || state === "retrying";
@@ -48,7 +44,7 @@ function tasks(data, { query, mayAct }) {
       { name: "Handler", cell: handlerLabel },
       isTimed ? time("Due at", "due_ms") : state === "running" ? time("Started", "started_ms") : time("Submitted", "submitted_ms"),
       state === "running" && { name: "Node", cell: (one) => one.node },
-      { name: "Arguments", cell: call, kind: "whole" },
+      ARGUMENTS_COLUMN,
       data.tasks.some((one) => one.error) && { name: "Last error", cell: (one) => errorLine(one.error && `Attempt ${one.failed_attempts}: ${one.error}`), kind: "whole" },
       mayAct && { name: "", cell: actions, kind: "acts" },
     ],

@@ -1,6 +1,6 @@
 // Recent runs, and the full history of one task.
 
-import { html, svg, nothing, table, attempts, errorLine, figures, filterForm, handlerLabel, placeholder, sinceMs, taskLink, wrappable, ERROR_FIELD, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
+import { html, svg, nothing, table, attempts, errorLine, figures, filterForm, handlerLabel, placeholder, searchLink, sinceMs, tagLinks, taskLink, wrappable, ARGUMENTS_COLUMN, ERROR_FIELD, HANDLER_FIELD, TENANT_FIELD } from "../parts.js";
 import { actionButton, confirmAction } from "../actions.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { hashOf } from "../location.js";
@@ -63,6 +63,11 @@ function explanation({ text, refers_to_tasks: refersToTasks }) {
   return html`<p>${refersToTasks ? sentence.split(/\btask (\d+)\b/).map((part, index) => (index % 2 ? taskLink(part, `task ${part}`) : part)) : sentence}</p>`;
 }
 
+const relatives = ({ key, parent, retry_of }) => html`<p>
+  ${parent ? html`Submitted by ${taskLink(parent, `task ${parent}`)}.` : nothing}
+  ${retry_of ? html`This is a retry of ${taskLink(retry_of, `task ${retry_of}`)}.` : nothing}
+  ${searchLink("parent", key, "Find its subtasks")}</p>`;
+
 function buttons(one) {
   const what = `task ${one.key}`, keys = [one.key];
   const ofList = (actions) => actions.map(({ act, label, question }) => actionButton(label, question(what), label, { act, keys }));
@@ -81,11 +86,12 @@ function detail(one, { mayAct }) {
     const params = { act: "dead-correct", key: one.key, args: event.target.elements.args.value };
     confirmAction(`Retry task ${one.key} with these arguments? It runs as a new task with a new key.`, "Retry", params);
   };
-  const taskOptions = Object.entries(one.options).map(([name, value]) => (name.endsWith("_ms") ? [name.slice(0, -3), moment(value)] : [name, value]));
+  const taskOptions = Object.entries(one.options).map(([name, value]) => (name.endsWith("_ms") ? [name.slice(0, -3), moment(value)] : [name, name === "tags" ? tagLinks(value) : value]));
   const progress = one.progress, more = one.dead ?? one.doubt, argumentsText = more?.arguments ?? one.arguments;
   return html`<p><a href="#tasks">Recent runs</a></p><h2>${wrappable(one.handler)} ${one.key}: ${one.state}</h2>
     ${taskOptions.length ? figures(taskOptions) : nothing}
     ${one.whys.map(explanation)}
+    ${relatives(one)}
     ${progress ? html`<p>Progress: ${progress.done}${progress.total ? ` of ${progress.total}` : ""} ${progress.note}</p>` : nothing}
     ${mayAct ? html`<div class="tools">${buttons(one)}</div>` : nothing}
     ${one.dead ? settlement(one.dead) : nothing}
@@ -107,13 +113,14 @@ function recentRuns(data, query) {
   if (!data.is_kept) return html`<p class="none">Task history is disabled, because the nodes run with --history-mb 0.</p>`;
   const note = [
     data.back_to_ms ? `Newest first, searched back to ${moment(data.back_to_ms)}.` : "",
-    data.left_out ? `${count(data.left_out)} more successful runs were not recorded individually, because of high throughput.` : "",
+    data.left_out ? `${count(data.left_out)} more runs were not recorded, because of high throughput.` : "",
   ].join(" ").trim();
   return html`${table({
     caption: "Recent runs", note, rows: data.runs, key: (one) => `${one.key} ${one.attempt} ${one.ended_ms}`, none: "No runs match the filter.",
     columns: [
       { name: "Task", cell: (one) => taskLink(one.key), kind: "tight" },
       { name: "Handler", cell: handlerLabel },
+      ARGUMENTS_COLUMN,
       { name: "State", cell: (one) => html`<span class=${stateClass(one.state) === "bad" ? "bad" : ""}>${STATES[one.state] ?? one.state}</span>` },
       { name: "Finished", cell: (one) => html`<span title=${exactly(one.ended_ms)}>${moment(one.ended_ms)}</span>`, kind: "tight" },
       { name: "Run time", cell: runTime, kind: "num" },
@@ -134,6 +141,7 @@ export default {
     : list("runs", filterOf(query)),
   view(context) {
     const { data, query } = context;
-    return html`${filterForm(context, FIELDS, toQuery)}${!data ? placeholder(context) : isOneTask(query) ? detail(data, context) : recentRuns(data, query)}`;
+    if (isOneTask(query)) return data ? detail(data, context) : placeholder(context);
+    return html`${filterForm(context, FIELDS, toQuery)}${data ? recentRuns(data, query) : placeholder(context)}`;
   },
 };
