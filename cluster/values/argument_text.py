@@ -23,14 +23,14 @@ TEXT_CHARACTERS_MAX = 400
 PLAIN_BYTES_MAX = 300  # longer arguments rarely fit without shortening
 MASK = "***"
 UNREADABLE = "(unreadable)"
-# In a text, the value after a secret name and `=` or `:`. The end of a nested value is not searched for.
+# In a text, the value after a secret name and `=` or `:`. If its end is not evident, the rest of the line is masked.
 _ASSIGNED = re.compile(
-    rf"""((?:{SECRET_NAME})\w*\\?["']?\s*[:=]\s*)"""
-    r"""(?:b?'(?:\\.|[^'])*'?|b?"(?:\\.|[^"])*"?|[\w.]*[\[{(<\\].*|(?:bearer |basic )?[^\s,&;}]+)""",
+    rf"""((?:{SECRET_NAME})[\w.-]{{0,40}}+\\?["']?\s{{0,9}}+[:=]\s*+)"""
+    r"""(?:b?'(?:\\.|[^'])*+'?|b?"(?:\\.|[^"])*+"?|[\w.]*+[\[{(<\\].*|\w[^\s,&]*+(?=[,&]\s?['"]?\w+['"]?[:=])|[^\n]+)""",
     re.IGNORECASE | re.DOTALL,
 )
-_URL_PASSWORD = re.compile(r"(://[^\s/:@]*:)[^\s/]+(?=@)")
-_NEEDS_CARE = re.compile(f"{SECRET_NAME}|://|{CELERY_MESSAGE}".encode())
+_URL_PASSWORD = re.compile(r"(://[^\s/:@]{0,200}+:)\S{1,200}(?=@)")
+_NEEDS_CARE = re.compile(f"{SECRET_NAME}|token|://|{CELERY_MESSAGE}".encode())
 _STEMS = (*SECRET_STEMS, b"://", CELERY_MESSAGE.encode())  # a faster test for `_NEEDS_CARE`
 
 
@@ -113,7 +113,7 @@ class _Writer:
     def __init__(self, hidden: Collection[str], limits: _Limits) -> None:
         self._hidden = hidden
         self._limits = limits
-        self._values_left = TEXT_CHARACTERS_MAX
+        self._characters_left = TEXT_CHARACTERS_MAX
 
     def call(self, args: list[Any], kwargs: dict[str, Any]) -> str:
         shown = islice(enumerate(args), TEXT_CHARACTERS_MAX), islice(kwargs.items(), TEXT_CHARACTERS_MAX)
@@ -121,21 +121,28 @@ class _Writer:
         return ", ".join([*positional, *(f"{name}={self._field(name, value, 0)}" for name, value in shown[1])])
 
     def _field(self, name: object, value: object, depth: int) -> str:
-        text = name.decode(errors="replace") if isinstance(name, bytes) else name
-        is_secret = isinstance(text, str) and (text in self._hidden or is_secret_name(text))
+        is_secret = name in self._hidden or is_secret_name(str(name))
         return MASK if is_secret else self._value(value, depth)
 
     def _value(self, value: object, depth: int) -> str:
-        limits = self._limits
-        self._values_left -= 1
-        if self._values_left < 0 or (depth >= limits.depth and value and isinstance(value, list | dict)):
+        is_nested = isinstance(value, list | dict)
+        if self._characters_left < 0 or (is_nested and value and depth >= self._limits.depth):
             return "..."
+        self._characters_left -= 1
+        text = self._text(value, depth)
+        self._characters_left -= 0 if is_nested else len(text)
+        return text
+
+    def _text(self, value: object, depth: int) -> str:
+        limits = self._limits
         match value:
             case str():  # mask first, because a cut can remove the end by which a secret is recognized
-                return repr(_cut(_masked(value[: 4 * TEXT_CHARACTERS_MAX]), limits.characters))
+                return repr(_cut(_masked(value[: limits.characters + 400]), limits.characters))
             case bytes():
                 return _masked(repr(value)) if len(value) <= limits.characters else f"<{len(value)} bytes>"
-            case [str() as name, _] if is_secret_name(name) and len(name) <= 40 and depth:  # such as an HTTP header
+            case [str() | bytes() as name, _] if len(name) <= 40 and is_secret_name(
+                str(name)
+            ):  # such as an HTTP header
                 return f"[{name!r}, {MASK}]"
             case list():
                 items = [self._value(item, depth + 1) for item in value[: limits.items]]

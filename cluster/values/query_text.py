@@ -41,7 +41,7 @@ def past_ms(option: str, text: str, now: datetime) -> int:
     if not text:
         return 0
     if (ago_s := duration_with_units(text)) is not None:  # a bare number could be a year or a Unix time
-        return max(1, int(1000 * (now.timestamp() - ago_s)))
+        return int(max(1.0, 1000 * (now.timestamp() - ago_s)))
     try:
         moment = datetime.fromisoformat(text)
         return max(1, int(1000 * moment.replace(tzinfo=moment.tzinfo or now.tzinfo).timestamp()))

@@ -14,11 +14,13 @@ from dataclasses import replace
 from typing import Any
 
 from quorate.executor.errors import HandlerError
+from quorate.executor.handlers.hidden_arguments import hidden_arguments
 from quorate.executor.handlers.parameters import describe_parameters
 from quorate.executor.handlers.registry import RegisteredHandler, qualified_name, registered
 from quorate.executor.handlers.return_values import returns_none
 
 LAYERS_MAX = 8  # of wrappers, and of the helper functions inside them
+_secret_types: dict[str, tuple[RegisteredHandler, RegisteredHandler]] = {}  # caches `_with_secret_types`, by name
 
 
 class RunnableHandlers(Mapping[str, RegisteredHandler]):
@@ -28,13 +30,28 @@ class RunnableHandlers(Mapping[str, RegisteredHandler]):
     """
 
     def __getitem__(self, name: str) -> RegisteredHandler:
-        return _with_outer_decorators(registered()[name])
+        return _with_outer_decorators(_with_secret_types(registered()[name]))
 
     def __iter__(self) -> Iterator[str]:
         return iter(registered())
 
     def __len__(self) -> int:
         return len(registered())
+
+
+def _with_secret_types(declared: RegisteredHandler) -> RegisteredHandler:
+    """Return the handler with the arguments hidden whose annotations have a secret type."""
+    if declared.signature is None:
+        return declared
+    declaration = declared.declaration
+    if _secret_types.get(declaration.name, (None,))[0] is not declared:
+        hidden = hidden_arguments(declaration.name, declared.function, declaration.hidden)
+        is_same = hidden == declaration.hidden
+        _secret_types[declaration.name] = (
+            declared,
+            declared if is_same else replace(declared, declaration=replace(declaration, hidden=hidden)),
+        )
+    return _secret_types[declaration.name][1]
 
 
 def _with_outer_decorators(declared: RegisteredHandler) -> RegisteredHandler:

@@ -241,7 +241,7 @@ def handler(
             on_dead=_dead_hook_name(handler_name, on_dead),
             returns_none=returns_none(target, signature),
             module=getattr(target, "__module__", None) or "",
-            hidden=hidden_arguments(handler_name, target, hide_arguments),
+            hidden=hidden_arguments(handler_name, target, hide_arguments, with_types=False),
         )
         existing = _registered.get(handler_name)
         if existing is not None and qualified_name(existing.function) != qualified_name(target):

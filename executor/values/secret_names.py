@@ -7,9 +7,7 @@ from functools import lru_cache
 
 ALL_ARGUMENTS = "*"  # among a handler's hidden arguments (`handlers/hidden_arguments.py`)
 # `tokens` and `tokenizer` belong to language models.
-SECRET_NAME = (
-    r"passw(?:or)?d|passphrase|secret|token(?!s|iz)|credential|authorization|cookie|(?:api|access|private)[_ -]?key"
-)
+SECRET_NAME = r"passw(?:or)?d|passphrase|secret|token(?!s(?![a-z])|iz)|credential|authorization|cookie|(?:api|access|private)[_ -]?key"
 # Each match of `SECRET_NAME` contains one of these. Searching for them is many times faster.
 SECRET_STEMS = (b"pass", b"secret", b"token", b"credential", b"authorization", b"cookie", b"key")
 _SECRET_NAME = re.compile(SECRET_NAME, re.IGNORECASE)

@@ -37,6 +37,6 @@ def workers(client: Client, json_output: JsonOption = False) -> None:
     elif not views:
         echo("the cluster has no workers: start one with `quorate worker`")
     else:
-        print_table(table_of(views, COLUMNS, wrapped="handlers"))
+        print_table(table_of(views, COLUMNS, "handlers"))
         for line in unready_workers(views):
             echo(line)

@@ -265,7 +265,7 @@ class LiveNodeState:
         if declared is None:
             return False
         if code_of(declared) in queue.rejected_by:
-            return not set(self._context.directory().codes.get(queue.handler, ())).difference(queue.rejected_by)
+            return not self._context.directory().has_other_code(queue.handler, queue.rejected_by, queue.call)
         # `misfit` returns why the arguments do not match the parameters, or None if they match.
         if queue.call is None or misfit(declared.parameters, *queue.call) is None:
             return True

@@ -96,7 +96,7 @@ class TasksInFlight:
             handlers=executor.handlers,
             node=settings.name,
             random=random.Random().random,
-            codes=lambda handler: context.directory().codes.get(handler, ()),
+            has_other_code=lambda *arguments: context.directory().has_other_code(*arguments),
         )
         self._cancels = CancelReporter(context.cancels, ledger, executor, self.life, wake=wake)
         self._driver = LifeDriver(

@@ -12,7 +12,7 @@ from typing import Self, TypeVar
 from quorate.cluster.node.members.node_news import NodeNews
 from quorate.cluster.values.workers.handler_patterns import ByHandler
 from quorate.executor import Batch, Handler, Limit
-from quorate.executor.internal_api import code_of
+from quorate.executor.internal_api import CallShape, code_of, misfit
 
 Value = TypeVar("Value")
 
@@ -31,7 +31,7 @@ class HandlerDirectory:
         on_workers: The handlers that workers with sessions have declared, including workers that have left.
         batches: The `batch` option of each batch handler that a live worker has.
         hidden: The hidden arguments of all versions of each handler that has any, including those of departed workers.
-        codes: By handler, the digests of the code with which live workers have it.
+        codes: By handler, the digest and the parameters of each version that a live worker has.
     """
 
     versions: Mapping[str, Collection[str | None]] = field(default_factory=dict)
@@ -43,7 +43,7 @@ class HandlerDirectory:
     on_workers: Collection[str] = ()
     batches: Mapping[str, Batch] = field(default_factory=dict)
     hidden: Mapping[str, Collection[str]] = field(default_factory=dict)
-    codes: Mapping[str, Collection[str]] = field(default_factory=dict)
+    codes: Mapping[str, Collection[tuple[str, str | None]]] = field(default_factory=dict)
 
     @classmethod
     def of(cls, others: Sequence[NodeNews]) -> Self:
@@ -83,7 +83,7 @@ class HandlerDirectory:
             on_workers=on_workers,
             batches=batches,
             hidden=_by_handler(hidden),
-            codes=_by_handler((each.name, [code]) for each in live if (code := code_of(each))),
+            codes=_by_handler((each.name, [(code, each.parameters)]) for each in live if (code := code_of(each))),
         )
 
     def with_workers(self, workers: HandlerDirectory) -> HandlerDirectory:
@@ -114,13 +114,20 @@ class HandlerDirectory:
         """Return the parameters of each version of the handler that another node has."""
         return self.versions.get(handler, ())
 
+    def has_other_code(self, handler: str, rejected_by: Collection[str], call: CallShape | None) -> bool:
+        """Return whether a live worker has code that has not rejected some arguments, and parameters that fit them."""
+        return any(
+            code not in rejected_by and (call is None or misfit(parameters, *call) is None)
+            for code, parameters in self.codes.get(handler, ())
+        )
+
     def limits_with(self, handler: str, local: Handler | None) -> list[tuple[Limit, ...] | None]:
         """Return the named limits of each version of a handler, beginning with this node's."""
         return [*([] if local is None else [local.limits]), *self.limits.get(handler, ())]
 
 
-def _by_handler(pairs: Iterable[tuple[str, Iterable[str]]]) -> dict[str, set[str]]:
-    united: dict[str, set[str]] = {}
+def _by_handler(pairs: Iterable[tuple[str, Iterable[Value]]]) -> dict[str, set[Value]]:
+    united: dict[str, set[Value]] = {}
     for handler, values in pairs:
         united.setdefault(handler, set()).update(values)
     return united

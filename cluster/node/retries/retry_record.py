@@ -42,7 +42,7 @@ from quorate.cluster.values.formats.envelope import (
 from quorate.cluster.values.log.delay_tiers import due_ms, tier_s
 from quorate.cluster.values.log.topics import delay_topic
 from quorate.executor import Again, Fault, Handler, Retry, decide
-from quorate.executor.internal_api import FREE_RULES, MISFIT, SETBACK_RULES, class_names, code_of
+from quorate.executor.internal_api import FREE_RULES, MISFIT, SETBACK_RULES, CallShape, call_shape, class_names, code_of
 
 # The names of envelope options. `FAILURES`, imported above, is another: the number of failures by rule.
 HISTORY = "history"  # a list of [attempt, at_ms, node, error]
@@ -154,7 +154,7 @@ class RetryDecision:
 class RetryPlanner:
     """Applies the handlers' retry policies. `random()` returns a number between 0 and 1, for jitter.
 
-    `codes` returns the digests of the code with which live workers have a handler.
+    `has_other_code` is that of `HandlerDirectory`.
     """
 
     def __init__(
@@ -164,9 +164,9 @@ class RetryPlanner:
         handlers: Mapping[str, Handler],
         node: str,
         random: Callable[[], float],
-        codes: Callable[[str], Collection[str]] = lambda _: (),
+        has_other_code: Callable[[str, Collection[str], CallShape | None], bool] = lambda *_: False,
     ) -> None:
-        self._codes = codes
+        self._has_other_code = has_other_code
         self.prefix = prefix
         self._handlers = handlers
         self._node = cut(node, NODE_BYTES_MAX)
@@ -178,7 +178,9 @@ class RetryPlanner:
             return RetryDecision(after_s=None, reason=ORDERED_CANNOT_WAIT)
         handler = self._handlers.get(envelope.handler)
         policy = DEFAULT_POLICY if handler is None else handler.retry
-        if MISFIT in fault.classes[:1] and set(self._codes(envelope.handler)) - {*self._rejected_by(envelope)}:
+        if MISFIT in fault.classes[:1] and self._has_other_code(
+            envelope.handler, self._rejected_by(envelope), call_shape(envelope.arguments)
+        ):
             fault = fault._replace(is_final=False)  # other code may accept the data
         decision = decide(policy, fault, failures_of(envelope), self._random)
         if not isinstance(decision, Again):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import astuple, replace
@@ -11,7 +12,7 @@ from quorate.cluster.node.dependencies.links import DEAD, RETRY_LINK_MS, Outcome
 from quorate.cluster.node.descriptions import describe, describe_dead, describe_run
 from quorate.cluster.node.history.history_search import LATE_MS
 from quorate.cluster.node.queues.unfinished_pages import state_until_due
-from quorate.cluster.node.retries.retry_record import last_traceback
+from quorate.cluster.node.retries.retry_record import history_of, last_traceback
 from quorate.cluster.node.task_status.claim_status import STATES
 from quorate.cluster.values.errors import RecordError, Refused
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
@@ -28,6 +29,11 @@ FINISHED = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIR
 UNFINISHED = (TaskState.WAITING, TaskState.DELAYED, TaskState.RUNNING, TaskState.RETRYING, TaskState.IN_DOUBT)
 _STATE_NAMES = [state.value for state in (*UNFINISHED, *FINISHED)]
 _NOT_FINAL = (RunState.FAILED, RunState.LOST, RunState.IN_DOUBT)
+_ESCAPED = re.compile(r"[\\']")  # the description of a string has backslashes before these
+
+
+def _comparable(text: str) -> str:
+    return text.lower().replace("\\", "")
 
 
 class Matches:
@@ -52,7 +58,7 @@ class Matches:
         self._ledger = ledger
         self._state_of = state_of
         self._now_ms = now_ms
-        self._words = [word.lower() for word in query.words]
+        self._words = [_comparable(word) for word in query.words]
         self._error = query.error.lower()
         self._tasks: dict[int, FoundTask] = {}
         self.back_to_ms = 0
@@ -87,7 +93,8 @@ class Matches:
     def add_unfinished(self, key: int, envelope: Envelope, priority: str, due_ms: int = 0) -> None:
         """Examine the record of a task that has no outcome."""
         task = describe(envelope, priority)
-        if self._is_match(key, task, f"{task.error}\n{last_traceback(envelope)}" if envelope.after else ""):
+        errors = [*(one.error for one in history_of(envelope)), last_traceback(envelope)] if envelope.after else ()
+        if self._is_match(key, task, "\n".join(errors)):
             state = self._state_of(key)
             if due_ms > self._now_ms and state not in (TaskState.RUNNING, TaskState.IN_DOUBT):
                 self._add(
@@ -143,7 +150,8 @@ class Matches:
         """Return whether a block has every text of the query somewhere. This is much faster than decoding its runs."""
         query = self._query
         keys = range(block.key_min, block.key_max + 1)
-        words = [word for word in self._words if not (word.isascii() and word.isdigit() and int(word) in keys)]
+        words = [word.lower() for word in query.words if not (word.isascii() and word.isdigit() and int(word) in keys)]
+        words = [part for word in words for part in _ESCAPED.split(word)]
         texts = [*words, *query.tags, query.alias, query.error, query.handler, query.tenant]
         return block.last_ms >= query.since_ms and block.mentions(list(filter(None, texts)), query.parent)
 
@@ -151,7 +159,7 @@ class Matches:
         query = self._query
         if self._words:
             text = "\n".join((task.arguments_text, task.alias or "", error, task.handler, task.tenant, *task.tags))
-            text = text.lower()
+            text = _comparable(text)
             for word in self._words:
                 if word not in text and word != str(key):
                     return False

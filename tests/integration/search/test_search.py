@@ -95,7 +95,9 @@ def test_every_node_finds_a_running_task_and_finds_it_as_soon_as_it_is_done(clus
 
 def test_each_term_narrows_the_search(client, order):
     tenant, alias = f"Größe-{order}", f"invoice {order}"
-    one = client.options(tenant=tenant, alias=alias, tags=["a", f"o:{order}"]).submit("confirm", order, to="ÄNN")
+    one = client.options(tenant=tenant, alias=alias, tags=["a", f"o:{order}"]).submit(
+        "confirm", order, to="ÄNN\\O'Hara\""
+    )
     dead, flaky = client.submit("refuse", order), client.submit("flaky", order)
     client.wait([one.key, dead.key, flaky.key], WITHIN_S)
     for query, expected in {
@@ -104,7 +106,7 @@ def test_each_term_narrows_the_search(client, order):
         f'alias:"{alias}"': [one],
         f"tag:o:{order} tag:a": [one],
         f"tag:o:{order} tag:b": [],
-        f"{order} to='änn'": [one],
+        f"{order} to='änn\\o'hara": [one],
         f"{order} handler:refuse": [dead],
         f'{order} error:"Card has EXPIRED"': [dead],
         f"{order} gateway": [flaky],

@@ -175,7 +175,7 @@ class RecordActions:
         if rename_and_lane is None:
             return
         rename, lane = rename_and_lane
-        header = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None))
+        header = header_of(group.queue._replace(handler=rename.new, lane=lane, call=None, rejected_by=()))
         values: list[bytes] = []
         for key, value in zip(group.keys, group.values, strict=True):
             has_run = may_have_run(claims.get(decode_key(key)))

@@ -16,13 +16,14 @@ from dataclasses import replace
 from quorate.cluster.node.limits.operator_rules import OperatorRules
 from quorate.cluster.node.limits.renames import Rename
 from quorate.cluster.node.retries.retry_record import PRIOR_GUARANTEE, encode_copy
-from quorate.cluster.values.formats.envelope import GUARANTEE, ORIGINAL_GUARANTEE, Envelope
+from quorate.cluster.values.formats.envelope import GUARANTEE, ORIGINAL_GUARANTEE, REJECTED_BY, Envelope
 from quorate.executor import Guarantee
 
 
 def renamed(envelope: Envelope, rename: Rename, rules: OperatorRules, lane: str, *, may_have_run: bool) -> bytes:
     """Return the envelope for the new handler, whose lane is `lane`."""
     options, guarantee = dict(envelope.options), _earlier_guarantee(envelope, may_have_run=may_have_run)
+    options.pop(REJECTED_BY, None)
     if guarantee != Guarantee.AT_LEAST_ONCE:
         # Keep the submit's own request. If an operator later retries the dead task, only that applies.
         options.setdefault(ORIGINAL_GUARANTEE, options.get(GUARANTEE, ""))

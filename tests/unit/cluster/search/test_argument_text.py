@@ -4,18 +4,19 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import wraps
-from typing import Annotated
+from typing import Annotated, NamedTuple, NewType
 
 import pytest
-from pydantic import BaseModel, Field, Secret, SecretBytes, SecretStr
+from pydantic import AliasChoices, BaseModel, Field, Secret, SecretBytes, SecretStr
 
-from quorate import HandlerError, Refused, new_task
+from quorate import HandlerError, Refused, handler, new_task
 from quorate.cluster.values.argument_text import TEXT_CHARACTERS_MAX, arguments_text, arguments_texts, hidden_by
 from quorate.cluster.values.tags import TAGS_MAX, inherit
 from quorate.cluster.values.task import CELERY_MESSAGE
 from quorate.cluster.values.workers.manifest import encode_manifest, hidden_in
 from quorate.executor import Handler, encode_arguments
-from quorate.executor.internal_api import hidden_arguments
+from quorate.executor.internal_api import RunnableHandlers, hidden_arguments
+from tests.timing import assert_fast_once, timed
 
 
 def text(*args, **kwargs):
@@ -40,7 +41,14 @@ def test_arguments_read_like_a_call():
         {"headers": [["X-Auth-Token", "hunter2"]]},
         "postgres://ann:hunter2@db/shop",
         "https://x.example/?a=1&access_token=hunter2&b=2",
-        "Authorization: Bearer hunter2",
+        "Authorization: Token hunter2",
+        "Cookie: a=1; sessionid=hunter2",
+        "{'X-Secret-Key': 'hunter2'}",
+        "passphrase=correct hunter2 battery",
+        "postgres://ann:a/hunter2@db/shop",
+        {"tokenString": "hunter2"},
+        ("Authorization", "hunter2"),
+        [[b"authorization", b"hunter2"]],
         '{"client_secret": "say \\" hunter2"}',
         "{'credentials': {'a': 1, 'b': 'hunter2'}}",
         "x" * 70 + " password='hunter2" + "2" * 5000,
@@ -59,6 +67,15 @@ def test_a_large_value_does_not_displace_the_order_number(large):
     for shown in (text(large, 4711), text({"body": large, "order": 4711}), text(body=large, order=4711)):
         assert "4711" in shown
         assert len(shown) <= TEXT_CHARACTERS_MAX
+
+
+def test_the_text_after_a_secret_stays_if_the_secrets_end_is_evident():
+    assert text("/a?token=x-1&order=4711") == "'/a?token=***&order=4711'"
+    assert text('{"token": 7, "order": 4711}') == """'{"token": ***, "order": 4711}'"""
+
+
+def test_few_values_of_large_arguments_are_examined():
+    assert_fast_once(timed(lambda: text(*["token" * 320] * 400)), 1.0)
 
 
 def test_a_celery_task_shows_its_reprs_and_never_its_message():
@@ -86,6 +103,26 @@ def test_a_declaration_hides_secret_types_and_the_positions_of_secret_names():
     assert hidden_arguments("pay", lambda *passwords: None, False) == ("*",)
     with pytest.raises(HandlerError, match="expected True or a list of names"):
         hidden_arguments("pay", pay, "note")
+
+
+Pin = NewType("Pin", SecretStr)
+
+
+class Login(NamedTuple):
+    user: str
+    password: str
+
+
+@handler
+def unlock_later(order: int, safe: "Safe", pin: Pin, logins: list[Login]): ...
+
+
+class Safe(BaseModel):
+    code: SecretStr = Field(validation_alias=AliasChoices("c", "code"))
+
+
+def test_a_loaded_handler_hides_later_classes_new_types_and_named_tuples():
+    assert RunnableHandlers()["unlock_later"].declaration.hidden == ("2", "3", "c", "code", "logins", "pin")
 
 
 def test_a_handler_that_declares_only_its_parameters_hides_their_positions():
