@@ -28,6 +28,7 @@ navigation = {
             "use/models",
             "use/submitting",
             "use/search",
+            "use/task-logs",
             "use/guarantees",
             "use/checks",
             "use/retries",

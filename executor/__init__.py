@@ -61,6 +61,7 @@ if TYPE_CHECKING:
         encode_arguments,
         encode_value,
     )
+    from quorate.executor.values.run_log import LogKind, LogPart, LogRow
     from quorate.executor.values.stats import (
         AdaptiveLimit,
         Bottleneck,
@@ -128,6 +129,9 @@ __all__ = [
     "Level",
     "Limit",
     "Limits",
+    "LogKind",
+    "LogPart",
+    "LogRow",
     "Obstacle",
     "ObstacleKind",
     "Outcome",
@@ -194,6 +198,7 @@ _LAZY_NAMES = {
         "encode_arguments",
         "encode_value",
     ),
+    "values.run_log": ("LogKind", "LogPart", "LogRow"),
     "values.stats": (
         "AdaptiveLimit",
         "Bottleneck",

@@ -112,6 +112,10 @@ if TYPE_CHECKING:
     from quorate.executor.values.key_sequence import key_runs as key_runs
     from quorate.executor.values.key_sequence import pack_keys as pack_keys
     from quorate.executor.values.key_sequence import unpack_keys as unpack_keys
+    from quorate.executor.values.run_log import PART_BYTES_MAX as PART_BYTES_MAX
+    from quorate.executor.values.run_log import RUN_BITS as RUN_BITS
+    from quorate.executor.values.run_log import RunLog as RunLog
+    from quorate.executor.values.run_log import part_bytes as part_bytes
     from quorate.executor.values.secret_names import ALL_ARGUMENTS as ALL_ARGUMENTS
     from quorate.executor.values.secret_names import SECRET_NAME as SECRET_NAME
     from quorate.executor.values.secret_names import SECRET_STEMS as SECRET_STEMS
@@ -203,6 +207,7 @@ _NAMES = {  # module -> the names that it provides
     "values.encoding.time_zones": ("MARKER", "join_zones", "split_zones", "without_repairs"),
     "values.histogram": ("EDGES_S", "Histogram"),
     "values.key_sequence": ("key_runs", "pack_keys", "unpack_keys"),
+    "values.run_log": ("PART_BYTES_MAX", "RUN_BITS", "RunLog", "part_bytes"),
     "values.stats": ("RunningTask",),
     "values.task": ("LogForm",),
     "values.text.log_lines": ("LoggedTask", "log_formatter", "logged_alias"),

@@ -1,7 +1,7 @@
 """Run a handler or its check in a unit test, in the calling thread.
 
 Arguments and return values are serialized as in a cluster, so a test finds values that cannot be sent. The handler gets
-a real `Context`: progress and output are recorded, and the time limit is enforced.
+a real `Context`: its reports and output are recorded, and the time limit is enforced.
 
 ```python
 from quorate import checks, testing
@@ -44,6 +44,7 @@ from quorate.executor.running.worker_process.task_context import context_of
 from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.annotations import signature_of
 from quorate.executor.values.encoding.payload import decode_value, encode_value
+from quorate.executor.values.run_log import encode_emitted
 from quorate.executor.values.task import Answer, CheckResult, Progress, Sample, Task
 
 _PRIORITIES = ("high", "normal", "low")
@@ -77,6 +78,7 @@ class Ran:
         output: The last part of the text that the handler printed and logged.
         sample: Time and memory measurements of the run.
         cost: The last value passed to `Context.correct_cost`, or `None`.
+        emitted: The values passed to `Context.emit`, after serialization.
     """
 
     value: Any
@@ -84,6 +86,7 @@ class Ran:
     output: str
     sample: Sample
     cost: int | None = None
+    emitted: tuple[Any, ...] = ()
 
 
 def run(
@@ -114,7 +117,7 @@ def run(
         **kwargs: Keyword arguments for the handler.
 
     Returns:
-        The return value, progress reports, output and measurements.
+        The return value, progress reports, emitted values, output and measurements.
 
     Raises:
         TimeLimitExceeded: The handler exceeded the time limit.
@@ -138,12 +141,14 @@ def _run(
     call = HandlerCall(registration, registration.declaration.name)
     key = values["key"]
     reports: list[Progress] = []
+    emitted: list[bytes] = []
     costs: list[int | None] = [None]
     context = _context(
         call,
         values,
         report=lambda done, total, note: reports.append(Progress(seq=0, key=key, done=done, total=total, note=note)),
         report_cost=costs.append,
+        emit=lambda value: emitted.append(encode_emitted(value)),
     )
     try:
         encoded = encode_for(function, args, kwargs)
@@ -178,6 +183,7 @@ def _run(
         output=capture.take() or "",
         sample=sample,
         cost=costs[-1],
+        emitted=tuple(map(decode_value, emitted)),
     )
 
 

@@ -18,7 +18,6 @@ from quorate.cluster.client.administration.tasks import DELAYED_SHOWN
 from quorate.cluster.client.call_parts import CONCURRENT_CALLS, job_filters
 from quorate.cluster.client.caller import caller, local_query, utc_offset_s
 from quorate.cluster.client.client import P, R
-from quorate.cluster.client.client_state import ClientState
 from quorate.cluster.client.conversation import Ask, Steps
 from quorate.cluster.client.group_follower import GroupFollower
 from quorate.cluster.client.handler_types import (
@@ -52,6 +51,7 @@ from quorate.cluster.client.submitting.new_tasks import (
 )
 from quorate.cluster.client.submitting.submit_errors import accepted, warning_category
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
+from quorate.cluster.client.task_logs import AsyncLogMethods
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import (
@@ -93,7 +93,7 @@ from quorate.cluster.values.views import (
 from quorate.executor import Context, decode_value
 
 
-class AsyncClient(ClientState):
+class AsyncClient(AsyncLogMethods):
     """The asyncio version of `Client`, with the same constructor arguments, methods and errors.
 
     ```python
@@ -403,7 +403,7 @@ class AsyncClient(ClientState):
         return await self._run(self._change("ChangeLimit", who, verb="purge", subject=subject))
 
     async def output(self, key: int) -> OutputView | None:
-        """Return the end of a task's printed and logged output. See `Client.output`."""
+        """Return the text that a task has printed and logged. See `Client.output`."""
         return await self._run(self._conversation.output(key))
 
     def dead(self, chosen: DeadFilter, *, with_arguments: bool = False, newest: int = 0) -> AsyncIterator[DeadPage]:

@@ -51,6 +51,7 @@ from quorate.cluster.client.submitting.new_tasks import (
 )
 from quorate.cluster.client.submitting.submit_errors import accepted, warning_category
 from quorate.cluster.client.submitting.traced_submit import node_attributes, traced_submit
+from quorate.cluster.client.task_logs import LogMethods
 from quorate.cluster.client.transport import Transport, transports
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import (
@@ -69,7 +70,7 @@ P = ParamSpec("P")  # a handler's parameters
 R = TypeVar("R")
 
 
-class Client(MemberMethods, ControlMethods, TaskMethods):
+class Client(MemberMethods, ControlMethods, TaskMethods, LogMethods):
     """A blocking, thread-safe client that submits tasks, fetches results and administers a cluster.
 
     ```python

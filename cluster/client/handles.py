@@ -15,6 +15,7 @@ from quorate.cluster.client.group_follower import EndedTask, GroupFollower, Rema
 from quorate.cluster.client.result_types import Listed, Plain, Record, Returned
 from quorate.cluster.values.errors import QuorateError
 from quorate.cluster.values.task import Cancellation, TaskCounts, TaskState, TaskStatus
+from quorate.cluster.values.views import LogEntry
 from quorate.executor import decode_value
 
 TIMEOUT_S = 30.0
@@ -25,6 +26,9 @@ class BlockingClient(Protocol):
 
     def status(self, key: int) -> TaskStatus: ...
     def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
+    def log(
+        self, key: int, *, follow: bool = ..., after: str = ..., timeout_s: float | None = ...
+    ) -> Iterator[LogEntry]: ...
     def result(self, key: int, timeout_s: float = ...) -> Any: ...
     def cancel(
         self, keys: Sequence[int], *, kill: bool = ..., dependents: bool = ..., timeout_s: float | None = ...
@@ -36,6 +40,9 @@ class AwaitableClient(Protocol):
 
     async def status(self, key: int) -> TaskStatus: ...
     async def wait(self, keys: Sequence[int], timeout_s: float = ...) -> None: ...
+    def log(
+        self, key: int, *, follow: bool = ..., after: str = ..., timeout_s: float | None = ...
+    ) -> AsyncIterator[LogEntry]: ...
     async def result(self, key: int, timeout_s: float = ...) -> Any: ...
     async def cancel(
         self, keys: Sequence[int], *, kill: bool = ..., dependents: bool = ..., timeout_s: float | None = ...
@@ -88,6 +95,10 @@ class TaskHandle(_Handle[BlockingClient, Returned]):
             Unavailable: No node responded.
         """
         return self._client.status(self.key)
+
+    def log(self, *, follow: bool = False, after: str = "", timeout_s: float | None = None) -> Iterator[LogEntry]:
+        """Iterate over the task's output, progress and emitted values. See `Client.log`."""
+        return self._client.log(self.key, follow=follow, after=after, timeout_s=timeout_s)
 
     def wait(self, timeout_s: float = TIMEOUT_S) -> None:
         """Wait until the task has finished, whether it succeeded, failed permanently, expired or was cancelled.
@@ -167,6 +178,10 @@ class AsyncTaskHandle(_Handle[AwaitableClient, Returned]):
     async def status(self) -> TaskStatus:
         """Return the task's current status. See `TaskHandle.status`."""
         return await self._client.status(self.key)
+
+    def log(self, *, follow: bool = False, after: str = "", timeout_s: float | None = None) -> AsyncIterator[LogEntry]:
+        """Iterate with `async for` over the task's log. See `Client.log`."""
+        return self._client.log(self.key, follow=follow, after=after, timeout_s=timeout_s)
 
     async def wait(self, timeout_s: float = TIMEOUT_S) -> None:
         """Wait until the task has finished. See `TaskHandle.wait`."""

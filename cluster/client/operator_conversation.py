@@ -58,8 +58,10 @@ class OperatorConversation(Conversation):
         answer: Answer = value_of(call, response)
         return answer
 
-    def ask_each(self, name: str, /, **fields: Any) -> Steps[list[Answer]]:
-        """Return the answers of all responding nodes. Raises `Refused` if they all refuse."""
+    def ask_each(
+        self, name: str, /, until: Callable[[Any], bool] = lambda _: False, **fields: Any
+    ) -> Steps[list[Answer]]:
+        """Return the answers of the responding nodes, up to one that meets `until`. Raises `Refused` if all refuse."""
         call = CALLS[name]
         request, answers = request_of(call, fields), list[Answer]()
         refused: Refused | None = None
@@ -72,6 +74,8 @@ class OperatorConversation(Conversation):
                 refused = error
             else:
                 answers.append(value_of(call, response))
+                if until(answers[-1]):
+                    break
         if refused is not None and not answers:
             raise refused
         return answers
@@ -183,7 +187,8 @@ class OperatorConversation(Conversation):
 
     def output(self, key: int) -> Steps[OutputView | None]:
         """Return a task's output from any node that has it, or None. Raises `Unavailable` if no node responds."""
-        answers: list[OutputView | None] = yield from self.ask_each("Output", key=key)
+        # Any node can answer, except that a node of 0.7 has only the output of its own tasks.
+        answers: list[OutputView | None] = yield from self.ask_each("Output", until=bool, key=key)
         if not answers:
             causes = "; ".join(self.failures.values())
             raise Unavailable(f"no node is available: check the addresses, or try again later; last error: {causes}")

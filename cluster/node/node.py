@@ -28,7 +28,7 @@ from quorate.cluster.node.recovery.rollback import outdated_ledger
 from quorate.cluster.node.submitting.local_keys import LocalKeys
 from quorate.cluster.node.topics.topic_upkeep import require_safe_topics
 from quorate.cluster.values.errors import SettingsError, Unavailable, Unrecorded
-from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics, owner_topic
+from quorate.cluster.values.log.topics import all_groups, history_topic, keyed_topics, logs_topic, owner_topic
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.executor.internal_api import needs_linux
@@ -111,6 +111,7 @@ class Node(NodeApi):
             self._prepare_kafka()
             require_safe_topics(settings)
             self._ensure_history()
+            self._ensure_logs()
             parts = self._parts = Parts(local)
             self._components = parts.api
             local.handlers.load_plugins()
@@ -193,6 +194,14 @@ class Node(NodeApi):
             ensure_topics(self._settings.kafka_access, [topic])
         except (SettingsError, Unavailable) as error:
             _log.warning("no_history_of_tasks topic=%s why=%s", topic, error)
+
+    def _ensure_logs(self) -> None:
+        """Create the logs topic. A failure is only logged, because tasks can run without it."""
+        topic = logs_topic(self._settings.prefix)
+        try:
+            ensure_topics(self._settings.kafka_access, [topic])
+        except (SettingsError, Unavailable) as error:
+            _log.warning("no_logs_of_tasks topic=%s why=%s", topic, error)
 
     def stop(
         self,

@@ -194,7 +194,7 @@ _OF_TENANT = [replace(call, name=name) for call in _TABLE if (name := f"{call.na
 CALLS: Mapping[str, OperatorCall] = {call.name: call for call in (*_TABLE, *_OF_TENANT)}
 _APPLICATION_ROLES = {
     **dict.fromkeys(("Submit", "Reserve", "Cancel", "Broadcast"), Role.SUBMIT),
-    **dict.fromkeys(("Status", "Wait", "Count"), Role.READ),
+    **dict.fromkeys(("Status", "Wait", "Count", "Log"), Role.READ),
     "Work": Role.WORKER,
 }
 # The dataclasses that appear in requests, by the name of their message type.

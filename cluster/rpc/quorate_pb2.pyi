@@ -1067,6 +1067,52 @@ class OutputResponse(_message.Message):
     output: OutputView
     def __init__(self, output: _Optional[_Union[OutputView, _Mapping]] = ...) -> None: ...
 
+class LogRequest(_message.Message):
+    __slots__ = ("key", "after", "wait_s")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    WAIT_S_FIELD_NUMBER: _ClassVar[int]
+    key: int
+    after: str
+    wait_s: float
+    def __init__(self, key: _Optional[int] = ..., after: _Optional[str] = ..., wait_s: _Optional[float] = ...) -> None: ...
+
+class LogEntry(_message.Message):
+    __slots__ = ("kind", "attempt", "run", "node", "at_ms", "cursor", "text", "progress", "encoded")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    ATTEMPT_FIELD_NUMBER: _ClassVar[int]
+    RUN_FIELD_NUMBER: _ClassVar[int]
+    NODE_FIELD_NUMBER: _ClassVar[int]
+    AT_MS_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    ENCODED_FIELD_NUMBER: _ClassVar[int]
+    kind: str
+    attempt: int
+    run: int
+    node: str
+    at_ms: int
+    cursor: str
+    text: str
+    progress: Progress
+    encoded: bytes
+    def __init__(self, kind: _Optional[str] = ..., attempt: _Optional[int] = ..., run: _Optional[int] = ..., node: _Optional[str] = ..., at_ms: _Optional[int] = ..., cursor: _Optional[str] = ..., text: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., encoded: _Optional[bytes] = ...) -> None: ...
+
+class LogResponse(_message.Message):
+    __slots__ = ("entries", "cursor", "is_current", "is_complete", "note")
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    CURSOR_FIELD_NUMBER: _ClassVar[int]
+    IS_CURRENT_FIELD_NUMBER: _ClassVar[int]
+    IS_COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    NOTE_FIELD_NUMBER: _ClassVar[int]
+    entries: _containers.RepeatedCompositeFieldContainer[LogEntry]
+    cursor: str
+    is_current: bool
+    is_complete: bool
+    note: str
+    def __init__(self, entries: _Optional[_Iterable[_Union[LogEntry, _Mapping]]] = ..., cursor: _Optional[str] = ..., is_current: _Optional[bool] = ..., is_complete: _Optional[bool] = ..., note: _Optional[str] = ...) -> None: ...
+
 class DeadFilter(_message.Message):
     __slots__ = ("keys", "places", "handler", "since_ms", "error", "outcome", "tenant")
     KEYS_FIELD_NUMBER: _ClassVar[int]

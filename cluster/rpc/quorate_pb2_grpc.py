@@ -145,6 +145,11 @@ class QuorateStub:
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.OutputRequest.SerializeToString,
                 response_deserializer=cluster_dot_rpc_dot_quorate__pb2.OutputResponse.FromString,
                 _registered_method=True)
+        self.Log = channel.unary_unary(
+                '/quorate.v1.Quorate/Log',
+                request_serializer=cluster_dot_rpc_dot_quorate__pb2.LogRequest.SerializeToString,
+                response_deserializer=cluster_dot_rpc_dot_quorate__pb2.LogResponse.FromString,
+                _registered_method=True)
         self.Dead = channel.unary_unary(
                 '/quorate.v1.Quorate/Dead',
                 request_serializer=cluster_dot_rpc_dot_quorate__pb2.DeadRequest.SerializeToString,
@@ -421,6 +426,12 @@ class QuorateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Output(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def Log(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -705,6 +716,11 @@ def add_QuorateServicer_to_server(servicer, server):
                     servicer.Output,
                     request_deserializer=cluster_dot_rpc_dot_quorate__pb2.OutputRequest.FromString,
                     response_serializer=cluster_dot_rpc_dot_quorate__pb2.OutputResponse.SerializeToString,
+            ),
+            'Log': grpc.unary_unary_rpc_method_handler(
+                    servicer.Log,
+                    request_deserializer=cluster_dot_rpc_dot_quorate__pb2.LogRequest.FromString,
+                    response_serializer=cluster_dot_rpc_dot_quorate__pb2.LogResponse.SerializeToString,
             ),
             'Dead': grpc.unary_unary_rpc_method_handler(
                     servicer.Dead,
@@ -1529,6 +1545,33 @@ class Quorate:
             '/quorate.v1.Quorate/Output',
             cluster_dot_rpc_dot_quorate__pb2.OutputRequest.SerializeToString,
             cluster_dot_rpc_dot_quorate__pb2.OutputResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Log(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/quorate.v1.Quorate/Log',
+            cluster_dot_rpc_dot_quorate__pb2.LogRequest.SerializeToString,
+            cluster_dot_rpc_dot_quorate__pb2.LogResponse.FromString,
             options,
             channel_credentials,
             insecure,

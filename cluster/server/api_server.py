@@ -39,6 +39,8 @@ class RunningNode(Protocol):
 
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None: ...
 
+    def when_logged(self, key: int, after: str, timeout_s: float, callback: Callable[[], object]) -> None: ...
+
     def worker_service(self, authorize: Callable[[Any], Refusal | None]) -> Any: ...
 
 
@@ -73,7 +75,7 @@ class ApiServer:
         interceptors = self._guard.interceptors  # the token check comes first
         if node is not None:
             self._servicer.local_keys = lambda: node.local_keys
-            interceptors.append(DeferredWaits(self._servicer, node.when_finished, self._threads))
+            interceptors.append(DeferredWaits(self._servicer, node.when_finished, node.when_logged, self._threads))
         # gRPC only calls `submit`, although its type stubs ask for a ThreadPoolExecutor.
         self._server = grpc.server(self._threads, options=SERVER_OPTIONS, interceptors=interceptors)  # type: ignore[arg-type]
         quorate_pb2_grpc.add_QuorateServicer_to_server(self._servicer, self._server)  # type: ignore[no-untyped-call]

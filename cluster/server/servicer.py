@@ -113,6 +113,11 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
         counts, open_keys = answer(context, lambda: self._api.count(keys, only_finished=request.only_finished))
         return pb.CountResponse(counts=fill(pb.TaskCounts(), counts), open_runs=encode_ascending(open_keys))
 
+    def Log(self, request: pb.LogRequest, context: grpc.ServicerContext) -> pb.LogResponse:
+        """Return the next entries of a task's log. On a real node, `DeferredWaits` has waited for them."""
+        page = answer(context, lambda: self._api.log_page(request.key, request.after, timeout_s=left_s(context)))
+        return fill(pb.LogResponse(), page)
+
     def before_change(self, context: grpc.ServicerContext) -> None:
         """Wait for a quorum, then check that the caller is still connected. Raises `Unavailable`.
 

@@ -25,9 +25,11 @@ from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.search.matches import PAGE_TASKS_MAX, Matches
 from quorate.cluster.node.submitting.unique_lookup import key_of_unique
+from quorate.cluster.node.task_logs.log_pages import unknown_task
 from quorate.cluster.node.task_status.reason_sentences import TaskFacts, explain_view
 from quorate.cluster.testing.memory_aliases import FindingAliasTable, MemoryAliases
 from quorate.cluster.testing.memory_dead import MemoryDead
+from quorate.cluster.testing.memory_logs import MemoryLogs
 from quorate.cluster.testing.memory_queues import MemoryQueues
 from quorate.cluster.testing.memory_schedules import MemorySchedules
 from quorate.cluster.testing.memory_tasks import NODE, MemoryTasks
@@ -41,6 +43,7 @@ from quorate.cluster.values.task import (
     TASK_OPTIONS,
     Cancellation,
     NewTask,
+    OutputView,
     Submitted,
     TaskCounts,
     TaskDescription,
@@ -54,6 +57,7 @@ from quorate.cluster.values.views import (
     ExplainView,
     HistoryPage,
     LimitsView,
+    LogPage,
     NodeView,
     SchedulesPage,
     SearchPage,
@@ -115,6 +119,7 @@ class MemoryCluster(MemoryQueues):
     ) -> None:
         table, orders, self._pauses = SchedulesTable(), OrderTable(), LimitPauses()
         self._handlers = handlers
+        self.logs = MemoryLogs()
         self._now_ms = now_ms
         self._cluster_id = f"{first_key:x}"
         self._arguments_of = arguments_of
@@ -304,8 +309,14 @@ class MemoryCluster(MemoryQueues):
         """Return the schedules whose names sort after `after`, each with up to `coming` upcoming fire times."""
         return self.recurring.page(names, after=after, coming=coming)
 
-    def output(self, key: int) -> None:
-        """Return nothing, because handlers print directly to the test's output."""
+    def log_page(self, key: int, after: str = "", *, timeout_s: float) -> LogPage:
+        if not self.tasks.has(key):
+            return unknown_task(key, after)
+        return self.logs.page(key, after, is_finished=not self.wait([key], timeout_s=0.0))
+
+    def output(self, key: int) -> OutputView | None:
+        is_finished = not self.wait([key], timeout_s=0.0)
+        return self.logs.output(key, has_failed=is_finished and self.tasks.status(key).state is not TaskState.DONE)
 
     def view(self) -> NodeView:
         """Describe one healthy node, for applications that check whether the cluster is reachable."""

@@ -141,6 +141,8 @@ class MemoryTransports:
         match method:
             case "Wait":
                 return self.runs.wait_for(request.keys, request.timeout_s)
+            case "Log":
+                return self.runs.wait_for_log(request.key, request.after, request.wait_s)
             case "Count":
                 # Tasks that a handler submits normally run after it returns. If it asks how many of them have
                 # finished, they must run now.

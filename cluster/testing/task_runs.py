@@ -18,7 +18,7 @@ import asyncio
 import logging
 import time
 from collections import deque
-from collections.abc import Generator, Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from threading import RLock
@@ -28,7 +28,7 @@ from quorate.cluster.testing.memory_clock import MemoryClock
 from quorate.cluster.testing.memory_cluster import MemoryCluster
 from quorate.cluster.values.errors import WaitTimeout
 from quorate.cluster.values.task import TaskCounts, TaskState
-from quorate.executor import Outcome, Task
+from quorate.executor import LogPart, Outcome, Task
 from quorate.executor.internal_api import run_batch_here, run_batch_in_loop, run_here, run_in_loop
 
 POLL_S = 0.001  # polling interval for a task that another thread runs
@@ -47,6 +47,7 @@ _log = logging.getLogger(__name__)
 class _RunScope:
     """The tasks that this thread or coroutine is running. `queued` holds the tasks that they have submitted."""
 
+    on_log: Callable[[list[LogPart]], None]
     running: set[int] = field(default_factory=set)
     queued: deque[int] = field(default_factory=deque)
     is_open: bool = True  # False once it has ended; a copied context may still refer to it
@@ -117,6 +118,22 @@ class TaskRuns:
                 return
             else:
                 yield from self._run_each(self._advance_to(due_ms))
+
+    def wait_for_log(self, key: int, after: str, timeout_s: float) -> Steps[None]:
+        """Like `wait_for`, but end as soon as the task's log has entries behind the cursor `after`."""
+        real_deadline = time.monotonic() + timeout_s
+        while timeout_s and self._any_unfinished([key]) and time.monotonic() < real_deadline:
+            with self._lock:
+                if self._cluster.logs.has_news(key, after):
+                    return
+            if not self._is_running_elsewhere():
+                yield from self.wait_for([key], timeout_s)
+                return
+            yield POLL_S
+
+    def _logged(self, parts: list[LogPart]) -> None:
+        with self._lock:
+            self._cluster.logs.add(parts)
 
     def pause(self, pause_s: float) -> Steps[None]:
         """Let time pass for a caller that is polling. Raises `WaitTimeout` if no task can run meanwhile."""
@@ -189,7 +206,7 @@ class TaskRuns:
             for key in keys:
                 yield from self._run_with_retries(key, scope, early)
             return
-        scope = _RunScope(queued=deque(keys))
+        scope = _RunScope(self._logged, queued=deque(keys))
         token = _scope.set(scope)
         try:
             while scope.queued:
@@ -263,15 +280,21 @@ def _current_scope() -> _RunScope | None:
     return found if found is not None and found.is_open else None
 
 
+def _on_log() -> Callable[[list[LogPart]], None]:
+    scope = _current_scope()
+    assert scope is not None, "tasks run only within a scope"
+    return scope.on_log
+
+
 def drive(steps: Steps[Result]) -> Result:
     """Run the steps in this thread and return their result."""
     try:
         step = next(steps)
         while True:
             if isinstance(step, Task):
-                step = steps.send([run_here(step)])
+                step = steps.send([run_here(step, _on_log())])
             elif isinstance(step, list):
-                step = steps.send(run_batch_here(step))
+                step = steps.send(run_batch_here(step, _on_log()))
             else:
                 time.sleep(step)
                 step = next(steps)
@@ -288,9 +311,9 @@ async def drive_awaited(steps: Steps[Result]) -> Result:
         step = next(steps)
         while True:
             if isinstance(step, Task):
-                step = steps.send([await run_in_loop(step)])
+                step = steps.send([await run_in_loop(step, _on_log())])
             elif isinstance(step, list):
-                step = steps.send(await run_batch_in_loop(step))
+                step = steps.send(await run_batch_in_loop(step, _on_log()))
             else:
                 await asyncio.sleep(step)
                 step = next(steps)

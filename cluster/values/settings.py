@@ -176,6 +176,12 @@ class NodeSettings:
         "Megabytes of Kafka storage for the history of recent runs. 0: no history. Must be the same on all nodes.",
         between=(0, 1_000_000),
     )
+    logs_mb: int = option(
+        512,
+        "Megabytes of Kafka storage for the logs of tasks: their output, progress and emitted values. 0: no logs. "
+        "Must be the same on all nodes.",
+        between=(0, 1_000_000),
+    )
     tls_dir: Path | None = option(
         None,
         "Directory with this node's TLS certificates: the files of `quorate certs`, or ca.crt, tls.crt and tls.key. "

@@ -277,12 +277,12 @@ class TaskStatus:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutputView:
-    """The end of a task's printed and logged output, from `Client.output`.
+    """The text that a task has printed and logged, from `Client.output`.
 
     Attributes:
         key: The task's key.
-        node: The node that captured the output.
-        text: The output.
+        node: The node or worker that wrote the last of it.
+        text: The output, with a heading for each attempt if the task was retried, and a note wherever it was cut.
     """
 
     key: int

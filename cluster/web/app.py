@@ -5,7 +5,7 @@
 | /livez, /readyz | Liveness and readiness probes, which contact no other node |
 | /metrics | Prometheus metrics |
 | /, /page/ | The static files of the web UI, which contain no cluster data |
-| /live, /list/NAME, /act, /session | The web UI's data, actions and login |
+| /live, /list/NAME, /log/KEY, /act, /session | The web UI's data, actions and login |
 | /api/v1/ | The HTTP API, in `api/` |
 """
 
@@ -33,6 +33,7 @@ from quorate.cluster.values.errors import QuorateError, Refused
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import DEFAULT_TIMINGS, Timings
 from quorate.cluster.web.actions import ACTIONS, Messages, parameters_for_log
+from quorate.cluster.web.api.log_events import UNBUFFERED, LogStreams
 from quorate.cluster.web.api.routes import HttpApi
 from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
 from quorate.cluster.web.feeds import Feeds
@@ -54,7 +55,6 @@ HEADERS = {
     "Cross-Origin-Resource-Policy": "same-origin",
     "Cache-Control": "no-cache",
 }
-UNBUFFERED = {"X-Accel-Buffering": "no"}  # otherwise nginx holds a stream back until its buffer is full
 
 _log = logging.getLogger(__name__)
 
@@ -72,6 +72,7 @@ class WebApp:
         self._metrics = NodeMetrics(node, timings)
         self._calls = NodeCalls(settings, node)
         self._feeds = Feeds(live_parts(self._calls))
+        self._log_streams = LogStreams()
         routes = [
             Route("/livez", _liveness),
             Route("/readyz", self._readiness),
@@ -81,8 +82,9 @@ class WebApp:
             Route("/session", self._session, methods=["GET", "POST", "DELETE"]),
             Route("/live", self._with_visitor(self._live)),
             Route("/list/{name}", self._with_visitor(self._list)),
+            Route("/log/{key}", self._with_visitor(self._task_log)),
             Route("/act", self._act, methods=["POST"]),
-            Mount("/api/v1", HttpApi(self._authorizer, self._calls).app),
+            Mount("/api/v1", HttpApi(self._authorizer, self._calls, self._log_streams).app),
         ]
         handlers: dict[Any, Any] = {HTTPException: _http_error}
         handlers |= dict.fromkeys((QuorateError, ConsensusError, ExecutorError), _cluster_error)
@@ -95,6 +97,7 @@ class WebApp:
     def close(self) -> None:
         """End all open streams. Call this in the event loop."""
         self._feeds.close()
+        self._log_streams.close()
 
     def _serve_metrics(self, request: Request) -> Response:
         """Serve the metrics. This waits for the node's threads, so it is not async and runs in a worker thread."""
@@ -143,6 +146,10 @@ class WebApp:
         if query is None:
             raise HTTPException(404, "unknown list")
         return JSONResponse(await query(await self._calls.client(visitor), request.query_params))
+
+    async def _task_log(self, request: Request, visitor: Visitor) -> Response:
+        """Stream a task's log like the HTTP API, which does not accept the web UI's cookie."""
+        return await self._log_streams.respond(await self._calls.client(visitor), request)
 
     async def _act(self, request: Request) -> Response:
         """Run an operator's action, such as a cancel, and stream its progress, because it may cover a million tasks.

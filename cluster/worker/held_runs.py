@@ -17,7 +17,9 @@ from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 
 from quorate.cluster.values.workers.protocol import INTERRUPTED_MAX, Held, Report, parts
-from quorate.executor import Answer, CheckResult, Outcome, Status, Task
+from quorate.cluster.worker.recent_logs import RecentLogs
+from quorate.executor import Answer, CheckResult, LogPart, Outcome, Status, Task
+from quorate.executor.internal_api import part_bytes
 
 LEASE_LOST = "the worker could not renew its lease"
 _NEVER_STARTED = (Status.RETURNED, Status.EXPIRED, Status.UNKNOWN_HANDLER)
@@ -37,6 +39,7 @@ class _Run:
     is_stopped: bool = False
     has_lost_lease: bool = False
     is_acknowledged: bool = False
+    log_run: int = 0  # the `LogPart.run` of its log
 
     @property
     def was_interrupted(self) -> bool:
@@ -51,11 +54,14 @@ class HeldRuns:
     Attributes:
         active: The handlers and kinds whose runs have arrived or ended. The caller clears it.
         interrupted: See `Hello.interrupted`.
+        host_takes_logs: False for a host of 0.7, which needs the output in the outcomes.
     """
 
     def __init__(self) -> None:
         self.active: set[tuple[str, str]] = set()
         self.interrupted = deque[int](maxlen=INTERRUPTED_MAX)
+        self.host_takes_logs = True
+        self._logs = RecentLogs()
         self._runs: dict[int, _Run] = {}
         self._unfinished: set[int] = set()  # those that the executor has, including orphans
         self._unreported: dict[int, None] = {}  # in the order in which they ended
@@ -68,7 +74,7 @@ class HeldRuns:
 
     @property
     def has_unreported(self) -> bool:
-        return bool(self._unreported or self._refused or self._acknowledged)
+        return bool(self._unreported or self._refused or self._acknowledged or self._logs)
 
     def __len__(self) -> int:
         return len(self._runs)
@@ -99,6 +105,12 @@ class HeldRuns:
             if (run := self._runs.get(key)) and run.ticket and run.end is None and not run.is_acknowledged:
                 run.is_acknowledged = True
                 self._acknowledged.append(key)
+
+    def logged(self, log: Iterable[LogPart]) -> None:
+        for part in log:
+            if (run := self._runs.get(part.seq)) is not None:
+                run.log_run = part.run
+                self._logs.add(part)
 
     def ended(self, outcomes: Iterable[Outcome]) -> None:
         for outcome in outcomes:
@@ -146,23 +158,25 @@ class HeldRuns:
         return [Held(run.ticket, run.is_stopped, run.end is not None) for run in self._runs.values() if run.ticket]
 
     def adopted(self, keys: Collection[int]) -> list[int]:
-        """Keep only these runs, and report their acknowledgments and outcomes again. Return the new orphans."""
+        """Keep only these runs, and report their acknowledgments, logs and outcomes again. Return the new orphans."""
         orphans = sorted(self._unfinished & self._runs.keys() - set(keys))
         self._runs = {key: self._runs[key] for key in keys if key in self._runs}
         self._unreported = {key: None for key, run in self._runs.items() if run.end is not None}
         self._acknowledged = [key for key, run in self._runs.items() if run.is_acknowledged]
         self._refused = []
+        self._logs.send_again({run.log_run for run in self._runs.values()})
         return orphans
 
     def take_reports(self) -> list[Report]:
-        """Return the acknowledgments and then the outcomes that have not been sent on this connection."""
+        """Return the acknowledgments, the logs and then the outcomes that have not been sent on this connection."""
         outcomes, self._refused = self._refused, []
         done: list[int] = []
         run_times: list[tuple[int, float]] = []
         for key in self._unreported:
             run = self._runs[key]
             if isinstance(run.end, Outcome):
-                outcomes.append(run.end)
+                is_logged = run.end.output and self.host_takes_logs
+                outcomes.append(run.end._replace(output=None) if is_logged else run.end)
             else:
                 done.append(key)
                 if run.end:
@@ -172,6 +186,8 @@ class HeldRuns:
         self._unreported = {}
         reports = [Report(acknowledged=self._acknowledged)] if self._acknowledged else []
         self._acknowledged = []
+        if (log := self._logs.take()) and self.host_takes_logs:
+            reports += (Report(log=log[part]) for part in parts(map(part_bytes, log)))
         reports += (Report(outcomes=outcomes[part]) for part in parts(map(_size, outcomes)))
         return [*reports, Report(done=done, run_times=run_times)] if done else reports
 

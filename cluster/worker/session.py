@@ -23,7 +23,7 @@ from quorate.cluster.worker.health import HandedBack
 from quorate.cluster.worker.held_runs import HeldRuns, returned
 from quorate.cluster.worker.interface import WorkerExecutor
 from quorate.cluster.worker.rooms import Rooms
-from quorate.executor import ExecutorFull, ExecutorStopped, Lane, Outcome, Progress, Status, Task
+from quorate.executor import ExecutorFull, ExecutorStopped, Lane, LogPart, Outcome, Progress, Status, Task
 
 BEATS_MAX = 50  # an older one would give a lease that has ended
 LOOK_S = 0.1  # under a backlog, the room is examined this often, because the executor does not report every change
@@ -65,7 +65,7 @@ class WorkerSession:
             on_run_times=self._run_s.update,
             on_costs=lambda costs: self.send(Report(costs=costs)),
             on_progress=self._progressed,
-            on_output=self._printed,
+            on_log=self._logged,
             on_capacity=self._room_changed,
         )
 
@@ -110,8 +110,10 @@ class WorkerSession:
     def _progressed(self, reports: list[Progress]) -> None:
         self.send(Report(progress=reports))
 
-    def _printed(self, texts: list[tuple[int, str]]) -> None:
-        self.send(*(Report(output=texts[part]) for part in protocol.parts(4 * len(text) for _, text in texts)))
+    def _logged(self, parts: list[LogPart]) -> None:
+        with self.changed:
+            self.runs.logged(parts)
+            self.changed.notify_all()
 
     def _room_changed(self) -> None:
         with self.changed:
@@ -165,6 +167,7 @@ class WorkerSession:
                 self._leased_until_s = -math.inf
             self.number, self.lease_s = welcome.session, welcome.lease_s
             self._renew(hello_s)
+            self.runs.host_takes_logs = bool(welcome.revision)
             if orphans := self.runs.adopted(welcome.adopted):
                 self._stop(orphans, KILL_AFTER_S)
             self._rooms, self._unsent = Rooms(), []

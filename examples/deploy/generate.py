@@ -10,7 +10,14 @@ from pathlib import Path
 from quorate.cluster.kafka.topics.topic_admin import size_limit_settings
 from quorate.cluster.kafka.topics.topic_rules import MIN_IN_SYNC, SIZE_LIMIT, wanted_settings
 from quorate.cluster.node.topics.topic_upkeep import HISTORY_S
-from quorate.cluster.values.log.topics import all_topics, history_topic, owner_topic, partitions_of, results_topic
+from quorate.cluster.values.log.topics import (
+    all_topics,
+    history_topic,
+    logs_topic,
+    owner_topic,
+    partitions_of,
+    results_topic,
+)
 from quorate.cluster.values.settings import NodeSettings
 
 FOLDER = Path(__file__).parent
@@ -25,9 +32,10 @@ SETTINGS = "tls.secret=quorate-tls,tokens.secret=quorate-tokens"
 
 def topics() -> str:
     """Return the partitions and settings of each topic. The chart adds those that depend on its values."""
-    history_bytes = NodeSettings(listen="", data_dir=Path()).history_mb * 1_000_000
+    defaults = NodeSettings(listen="", data_dir=Path())
     retention = {
-        history_topic(""): size_limit_settings(history_bytes, HISTORY_S),
+        history_topic(""): size_limit_settings(defaults.history_mb * 1_000_000, HISTORY_S),
+        logs_topic(""): size_limit_settings(defaults.logs_mb * 1_000_000, HISTORY_S),
         results_topic(""): {"retention.bytes": "-1"},
     }
     lines = []

@@ -40,6 +40,7 @@ from quorate.executor.running.submission import SubmittedFunction, TaskFuture
 from quorate.executor.running.system import gauges
 from quorate.executor.scheduling.capacity.admission import Capacity
 from quorate.executor.scheduling.scheduler import SchedulerSettings
+from quorate.executor.values.run_log import LogPart
 from quorate.executor.values.stats import ExecutorStatistics, HandlerRuns, RunningTask, TaskPlace
 from quorate.executor.values.task import Label, Lane, Limits, LogForm, Outcome, Progress, Reason, Task
 
@@ -82,13 +83,14 @@ class Executor:
             they do without it. A call of a batch handler counts once. A task that waits for other tasks does not count,
             and continues without waiting for a slot. By default there is no cap.
         on_outcomes: Called with the outcomes of tasks that were passed to `offer` or `check`.
-        on_done: If set, called with the `seq` of each offered task that returned `None` and printed nothing. These
+        on_done: If set, called with the `seq` of each offered task that returned `None` and logged nothing. These
             tasks are then not reported to `on_outcomes`, which costs about ten times as much per task.
         on_run_times: Called just before `on_done` with `(seq, seconds)` for each of its tasks that ran for at least one
             millisecond.
         on_labels: Called with new or changed labels. A label is the lane that measurements have chosen for a handler.
         on_progress: Called with the reports that handlers make through `Context.progress`.
-        on_output: Called up to twice per second with `(key, text)` pairs: the end of what running tasks have printed.
+        on_log: Called with new parts of the tasks' logs: their output, progress and emitted values. A run's last part
+            precedes its outcome.
         on_costs: Called with `(seq, cost)` for each task that has used `Context.correct_cost`, before its outcome.
         on_capacity: Called when `capacity` may have grown, other than through a reported outcome. If you set it, the
             executor assumes that you keep the backlog and offer only as many tasks as `capacity` allows. An offered
@@ -126,7 +128,7 @@ class Executor:
         on_run_times: Callable[[list[tuple[int, float]]], None] | None = None,
         on_labels: Callable[[list[Label]], None] | None = None,
         on_progress: Callable[[list[Progress]], None] | None = None,
-        on_output: Callable[[list[tuple[int, str]]], None] | None = None,
+        on_log: Callable[[list[LogPart]], None] | None = None,
         on_costs: Callable[[list[tuple[int, int]]], None] | None = None,
         on_capacity: Callable[[], None] | None = None,
         limits: Limits | None = None,
@@ -160,7 +162,7 @@ class Executor:
             run_times=None if on_run_times is None else self._report_run_times,
             labels=on_labels,
             progress=on_progress,
-            output=on_output,
+            log=on_log,
             costs=on_costs,
             capacity=on_capacity,
         )

@@ -8,10 +8,13 @@ it is known to have stopped. Its runner is therefore *retired*: it finishes its 
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import assert_never
 
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
+from quorate.executor.engine.run_logs import RunLogs
 from quorate.executor.engine.source_changes import SourceChanges
+from quorate.executor.running.ipc.result_row import ResultRow
 from quorate.executor.running.runners.messages import (
     AbandonedStopped,
     Heartbeat,
@@ -21,7 +24,7 @@ from quorate.executor.running.runners.messages import (
     TasksAbandoned,
     TasksDone,
     TasksEnded,
-    TasksOutput,
+    TasksLogged,
     TasksRecalled,
     TaskWaits,
     WorkerFailed,
@@ -37,10 +40,10 @@ WHY_RETIRED = "an interrupted task did not stop, and killing its process is the 
 
 
 class MessageDispatch:
-    """Dispatches runner messages. `progress` and `costs` collect reports until the main loop takes them."""
+    """Dispatches runner messages. `logs`, `progress` and `costs` collect reports until the main loop takes them."""
 
     def __init__(self, scheduler: Scheduler, outcomes: OutcomeTracker, sources: SourceChanges) -> None:
-        self.output: dict[int, str] = {}  # of running tasks, by key, until the owner thread reports it
+        self.logs = RunLogs()
         self.costs: list[tuple[int, int]] = []
         self.progress: list[Progress] = []
         self._scheduler = scheduler
@@ -54,6 +57,7 @@ class MessageDispatch:
             case TasksDone(numbers=numbers, samples=samples):  # they returned None and printed nothing
                 self._outcomes.done(runner_number, numbers, samples, now)
             case TasksEnded(rows=rows):  # any other outcome
+                self._log_final_output(runner_number, rows)
                 self._outcomes.ended(runner_number, rows, now)
             case Heartbeat():
                 runner.rss_bytes = message.rss_bytes + message.programs_bytes
@@ -67,6 +71,7 @@ class MessageDispatch:
                     programs={seq: ProgramsUse(*use) for seq, *use in message.programs},
                 )
             case TasksAbandoned(rows=rows):
+                self._log_final_output(runner_number, rows)
                 if self._outcomes.abandoned(runner_number, rows, now, can_be_killed=runner.can_be_killed):
                     self._scheduler.retire(runner_number, WHY_RETIRED, now, advice="let tasks stop when interrupted")
             case AbandonedStopped(numbers=numbers):
@@ -81,11 +86,10 @@ class MessageDispatch:
             case TaskCost(number=number, cost=cost):
                 if (task := self._scheduler.runners.task(number)) is not None:
                     self.costs.append((task.seq, cost))
-            case TasksOutput():
-                texts = dict(message.texts)
-                for _, number in self._scheduler.runners.find(texts):
-                    if (task := self._scheduler.runners.task(number)) is not None:
-                        self.output[task.key] = texts[task.seq]
+            case TasksLogged():
+                for number, log_rows in message.logs:
+                    if (task := self._scheduler.runners.task_in(runner_number, number)) is not None:
+                        self.logs.add(task, log_rows)
             case TaskWaits():  # a task has started or stopped waiting for other tasks
                 self._scheduler.set_waiting(runner_number, message.number, waits=message.waits)
             case WorkerReady(handlers=handlers):
@@ -98,3 +102,8 @@ class MessageDispatch:
                 assert_never(message)
         if runner.pid and runner.is_ready and self._scheduler.needs_memory_reading(runner_number):
             self._scheduler.memory_read(runner_number, resident_bytes(runner.pid), now)
+
+    def _log_final_output(self, runner: int, rows: Iterable[ResultRow]) -> None:
+        for row in rows:
+            if row.output and (task := self._scheduler.runners.task_in(runner, row.number)) is not None:
+                self.logs.add_final_output(task, row.output)

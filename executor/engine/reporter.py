@@ -17,7 +17,8 @@ from quorate.executor.engine.message_dispatch import MessageDispatch
 from quorate.executor.engine.outcome_tracker import OutcomeTracker
 from quorate.executor.scheduling.capacity.snapshot import Snapshot
 from quorate.executor.scheduling.scheduler import Scheduler
-from quorate.executor.values.task import Label, Outcome, Progress
+from quorate.executor.values.run_log import LogPart
+from quorate.executor.values.task import Label, Outcome, Progress, Status
 
 log = logging.getLogger(__name__)
 
@@ -30,12 +31,12 @@ class Callbacks:
 
     Attributes:
         outcomes: Receives the outcomes of tasks.
-        done: If set, it receives the seqs of tasks that returned `None` and printed nothing, and `outcomes` does not.
+        done: If set, it receives the seqs of tasks that returned `None` and logged nothing, and `outcomes` does not.
         run_times: Called just before `done`, with `(seq, seconds)` for those tasks that took at least a millisecond.
         labels: Receives changes to how handlers are classified: short or long, and CPU-bound or I/O-bound.
         progress: Receives the progress reports of running handlers.
         capacity: Called when the executor may be able to start more tasks than before.
-        output: Receives `(key, text)` with what running tasks have printed so far.
+        log: Receives the new rows of the tasks' logs, before their outcomes.
         costs: Receives `(seq, cost)` for the costs that tasks have corrected, before their outcomes.
     """
 
@@ -45,7 +46,7 @@ class Callbacks:
     labels: Callable[[list[Label]], None] | None
     progress: Callable[[list[Progress]], None] | None
     capacity: Callable[[], None] | None = None
-    output: Callable[[list[tuple[int, str]]], None] | None = None
+    log: Callable[[list[LogPart]], None] | None = None
     costs: Callable[[list[tuple[int, int]]], None] | None = None
 
 
@@ -96,10 +97,14 @@ class Reporter:
 
         progress, self._dispatch.progress = self._dispatch.progress, []
         run_times, self._outcomes.run_times = self._outcomes.run_times, []
-        output, self._dispatch.output = self._dispatch.output, {}
         costs, self._dispatch.costs = self._dispatch.costs, []
-        callbacks = self._callbacks
-        call_back(callbacks.output, list(output.items()))  # first, so that an outcome's complete output replaces it
+        logs, callbacks = self._dispatch.logs, self._callbacks
+        if logs.open and not logs.open.keys().isdisjoint(done_ids):  # a task with a log gets a full outcome
+            run_s = dict(run_times)
+            for seq in filter(logs.open.__contains__, done_ids):
+                outcomes.append(Outcome(seq, logs.open[seq].key, Status.DONE, wall_s=run_s.pop(seq, 0.0)))
+            done_ids, run_times = [seq for seq in done_ids if seq not in logs.open], list(run_s.items())
+        call_back(callbacks.log, logs.take(outcomes))
         call_back(callbacks.costs, costs)
         call_back(callbacks.run_times, run_times)
         call_back(callbacks.done, done_ids)

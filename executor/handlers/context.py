@@ -31,6 +31,7 @@ class Context:
         lost_attempts: Number of earlier attempts that ended without an outcome, for example because a worker died.
         metadata: The value of `NewTask.metadata`, for libraries such as `quorate.django_tasks`.
         report: Function that receives the values passed to `progress`.
+        emit: Function that receives the values passed to `emit`.
         report_cost: Function that receives the value passed to `correct_cost`.
         is_cancelled: Function that provides the value of `cancelled`.
         is_stopping: Function that provides the value of `stopping`.
@@ -57,6 +58,7 @@ class Context:
     """
 
     __slots__ = (
+        "_emit",
         "_io_s",
         "_is_cancelled",
         "_is_stopping",
@@ -87,6 +89,7 @@ class Context:
         lost_attempts: int = 0,
         metadata: bytes = b"",
         report: Callable[[float, float | None, str], None] = lambda done, total, note: None,
+        emit: Callable[[object], None] = lambda value: None,
         report_cost: Callable[[int], None] = lambda cost: None,
         is_cancelled: Callable[[], bool] = lambda: False,
         is_stopping: Callable[[], bool] = lambda: False,
@@ -110,12 +113,13 @@ class Context:
         self._is_stopping = is_stopping
         self._trace = trace
         self._report = report
+        self._emit = emit
         self._report_cost = report_cost
         self._is_cancelled = is_cancelled
         self._io_s = 0.0
 
     def progress(self, done: float, total: float | None = None, note: str = "") -> None:
-        """Report the task's progress, which appears in its status.
+        """Report the task's progress, which appears in its status and in its log.
 
         The call is cheap, so you can make it as often as you like. At most five reports per second are sent, and the
         latest one is always included.
@@ -136,6 +140,20 @@ class Context:
                 raise ValueError(f"progress: {name} is {value!r}; expected a finite number")
         text = str(note)[:NOTE_CHARS_MAX].encode("utf-8", "replace").decode()
         self._report(float(done), None if total is None else float(total), text)
+
+    def emit(self, value: object) -> None:
+        """Add a value to the task's log, from which `Client.log` and the HTTP API pass it to followers.
+
+        The call does not wait, so it is the same in an async handler. The log keeps the first 4 MB of an attempt's
+        values.
+
+        Args:
+            value: Anything that a handler can return, such as the next words of a text or a dict.
+
+        Raises:
+            PayloadError: The value has an unsupported type, or is larger than 256 KB when encoded.
+        """
+        self._emit(value)
 
     def correct_cost(self, cost: int) -> None:
         """Replace the `cost` of this run with the real one, such as the tokens that a language model has used.
@@ -179,7 +197,7 @@ class Context:
 
     @property
     def logger(self) -> logging.Logger:
-        """A logger whose messages at level INFO and above are saved with the task.
+        """A logger whose messages at level INFO and above are saved in the task's log.
 
         Messages of other loggers are saved too, according to their own levels.
         """

@@ -48,3 +48,8 @@ class RunnerTable(dict[int, tuple[Pool, RunnerLoad]]):
         """Return the task with this number, or `None` if it is not in a runner."""
         found = (record.find(number) for _, record in self.values())
         return next((batch.tasks[number - batch.first] for batch in found if batch is not None), None)
+
+    def task_in(self, runner: int, number: int) -> Task | None:
+        """Return the task with this number, or `None` if it is not in this runner."""
+        batch = self[runner][1].find(number) if runner in self else None
+        return None if batch is None else batch.tasks[number - batch.first]

@@ -62,7 +62,7 @@ def _details(task: TaskStatus) -> str:
     match task.state:
         case TaskState.RUNNING:
             claimed = f"attempt {task.attempt}, claimed by session {task.session}" if task.attempt else ""
-            return ", ".join(filter(None, (_progress_text(task.progress) if task.progress else "", claimed)))
+            return ", ".join(filter(None, (progress_text(task.progress) if task.progress else "", claimed)))
         case TaskState.DELAYED:
             return _due_text(task)
         case TaskState.RETRYING:
@@ -81,6 +81,6 @@ def _due_text(task: TaskStatus) -> str:
     return f"{action} at {local_time(task.due_ms)}"
 
 
-def _progress_text(progress: ProgressView) -> str:
+def progress_text(progress: ProgressView) -> str:
     share = f" of {progress.total:g} ({progress.done / progress.total:.0%})" if progress.total else ""
     return f"{progress.done:g}{share} {progress.note}".rstrip()

@@ -139,13 +139,15 @@ class TaskMethods(BlockingCalls):
         return self._run(self._conversation.ask("FindAlias", self._timeout_s, alias=alias))
 
     def output(self, key: int) -> OutputView | None:
-        """Return the end of a task's printed and logged output.
+        """Return the text that a task has printed and logged so far, up to its last 2 MB.
+
+        If the task was retried, each attempt has a heading. `Client.log` has the whole log, and can follow it.
 
         Args:
             key: The task's key.
 
         Returns:
-            An `OutputView`, or `None` if no responding node has the output.
+            An `OutputView`, or `None` if no output is stored.
         """
         return self._run(self._conversation.output(key))
 

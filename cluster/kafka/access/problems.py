@@ -18,7 +18,7 @@ from typing import NamedTuple
 from confluent_kafka import KafkaError, ThrottleEvent
 
 from quorate.cluster.values.configuration.kafka_access import KafkaAccess
-from quorate.cluster.values.log.topics import is_history_topic, is_owner_topic
+from quorate.cluster.values.log.topics import is_dispensable, is_owner_topic
 from quorate.cluster.values.views import ProblemView
 from quorate.log_throttle import LogThrottle
 
@@ -196,7 +196,7 @@ def _is_wrong(key: _Key) -> bool:
     return not (
         key.action in WARNINGS
         or key.reason in WARNING_REASONS
-        or is_history_topic(key.topic)
+        or is_dispensable(key.topic)
         or is_owner_topic(key.topic)
     )
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from quorate.cluster.values.log.topics import is_dead_topic, is_history_topic, is_owner_topic, is_results_topic, is_tier
+from quorate.cluster.values.log.topics import is_dead_topic, is_dispensable, is_owner_topic, is_results_topic, is_tier
 
 Settings = Mapping[str, str]
 
@@ -28,7 +28,7 @@ OPTIONAL = ("segment.bytes", "segment.ms")  # these only free disk space sooner
 def wanted_settings(topic: str, replicas: int) -> dict[str, str]:
     """Return the settings of a topic with this many replicas, the most important first.
 
-    The retention of results and history is not included, because node settings determine it.
+    The retention of results, history and logs is not included, because node settings determine it.
     """
     expires = _expires(topic)
     wanted = {} if expires else dict(KEPT_FOREVER)
@@ -47,7 +47,7 @@ def wanted_settings(topic: str, replicas: int) -> dict[str, str]:
 
 def _expires(topic: str) -> bool:
     """Return whether the topic's records expire by design, so that no task depends on them."""
-    return is_results_topic(topic) or is_history_topic(topic)
+    return is_results_topic(topic) or is_dispensable(topic)
 
 
 def unmet_settings(wanted: Settings, present: Settings) -> dict[str, str]:

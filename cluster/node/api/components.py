@@ -28,6 +28,7 @@ from quorate.cluster.node.submitting.local_keys import LocalKeys
 from quorate.cluster.node.submitting.submits import Submits
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.jobs import Jobs
+from quorate.cluster.node.task_status.log_queries import LogQueries
 from quorate.cluster.node.task_status.task_inspector import TaskInspector
 from quorate.cluster.node.task_status.tasks import NodeTasks
 from quorate.consensus import KeyService
@@ -45,6 +46,7 @@ class ApiComponents:
     local_keys: LocalKeys
     aliases: AliasKeeper
     tasks: NodeTasks
+    logs: LogQueries
     cancels: Cancels
     jobs: Jobs
     dead: DeadTasks

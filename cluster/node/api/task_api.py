@@ -11,7 +11,7 @@ from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.api.components import ApiComponents
 from quorate.cluster.node.submitting.unique_lookup import key_of_unique
 from quorate.cluster.values.errors import Unavailable
-from quorate.cluster.values.task import Cancellation, NewTask, OutputView, Submitted, TaskCounts, TaskStatus
+from quorate.cluster.values.task import Cancellation, NewTask, Submitted, TaskCounts, TaskStatus
 
 NO_QUORUM = "no quorum responded in time: try again"
 
@@ -186,14 +186,3 @@ class TaskApi:
             Unavailable: The search was not complete in time.
         """
         return self._components.jobs.dependents(keys, timeout_s=timeout_s)
-
-    def output(self, key: int) -> OutputView | None:
-        """Return the output that this node captured from a task.
-
-        Args:
-            key: The task key.
-
-        Returns:
-            The output, or None if this node has none.
-        """
-        return self._components.tasks.output(key)

@@ -29,7 +29,7 @@ from quorate.cluster.values.views import MachineView
 from quorate.consensus import ConsensusError, StoredLedger
 from quorate.executor.internal_api import ControlGroups
 
-SHARED_SETTINGS = ("guarantee", "result_ttl_s", "history_mb", "sync", "prefix")  # must be equal on all nodes
+SHARED_SETTINGS = ("guarantee", "result_ttl_s", "history_mb", "logs_mb", "sync", "prefix")  # must be equal on all nodes
 KAFKA_TIMEOUT_S = 8.0
 
 

@@ -34,10 +34,12 @@ from quorate.cluster.node.submitting.known_handlers import KnownHandlers
 from quorate.cluster.node.submitting.local_keys import Layout, LocalKeys
 from quorate.cluster.node.submitting.routes import Routes
 from quorate.cluster.node.submitting.submits import Submits
+from quorate.cluster.node.task_logs.log_reader import LogReader
 from quorate.cluster.node.task_status.cancelled_records import CancelledRecords
 from quorate.cluster.node.task_status.doubts import Doubts
 from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.task_status.jobs import Jobs
+from quorate.cluster.node.task_status.log_queries import LogQueries
 from quorate.cluster.node.task_status.needed_results import NeededResults
 from quorate.cluster.node.task_status.retry_checks import RetryChecks
 from quorate.cluster.node.task_status.stored_tasks import StoredTasks
@@ -106,6 +108,7 @@ class ApiParts:
         task_states = NodeTasks(  # answers queries about tasks' states and results
             local, sites, running.results, local.reports, self.delay_lookup, waiters=waiters, gate=gate
         )
+        self.log_reader = LogReader(settings, kafka.watch, kafka.ownership.heartbeat.client, local.failed)
         backlog = BacklogTracker(local, routes, local.catalog, partition_count=lambda: scanner.task_partitions)
         local_tasks = LocalTasks(sites, history)
         # Asks the other nodes for their tasks, and answers the same query from them.
@@ -125,6 +128,7 @@ class ApiParts:
             missing,
             history,
             local.broadcasts,
+            local.logs,
         )
         self.components = ApiComponents(
             ledger=ledger,
@@ -140,6 +144,7 @@ class ApiParts:
             ),
             aliases=aliases,
             tasks=task_states,
+            logs=LogQueries(ledger, self.log_reader, waiters, is_kept=settings.logs_mb > 0),
             explanations=TaskInspector(
                 local,
                 sites,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable
+from functools import partial
 
 from quorate.cluster.node.broadcasts.relay import BroadcastRelay
 from quorate.cluster.node.cancels.cancels_table import CancelsTable
@@ -24,6 +25,7 @@ from quorate.cluster.node.permits.permits_table import PermitsTable
 from quorate.cluster.node.schedules.schedules_table import SchedulesTable
 from quorate.cluster.node.submitting.alias_repair import AliasRepair
 from quorate.cluster.node.submitting.aliases import AliasTable
+from quorate.cluster.node.task_logs.log_writer import LogWriter
 from quorate.cluster.node.workers.hosted_workers import HostedWorkers
 from quorate.cluster.values.settings import NodeSettings
 from quorate.cluster.values.timings import GATHER_GAP_S, Timings
@@ -66,6 +68,7 @@ class LocalParts:
         self.permits = PermitsTable()
         self.inbox = FlowInbox()
         self.reports = TaskReports()
+        self.logs = LogWriter(settings.prefix, failed)
         self.result_floor: Callable[[], int] = lambda: 0  # until the result reader exists
         self.fresh_results = FreshResults(settings.result_ttl_s)
         self.ledger = KeyService(
@@ -106,7 +109,7 @@ class LocalParts:
             on_costs=self.inbox.corrected,
             on_capacity=self.inbox.wake,
             on_progress=self.reports.progressed,
-            on_output=self.reports.printed,
+            on_log=partial(self.logs.add, settings.name),
             guarantee=Guarantee(settings.guarantee),
             task_log=LogForm(settings.log),
             worker_memory_mb=settings.worker_memory_mb,
@@ -125,11 +128,11 @@ class LocalParts:
     def is_voter(self) -> bool:
         return self.settings.listen in self.ledger.members()
 
-    # The executor's callbacks. `_done` receives the tasks that returned None without output, and `_ended` the rest.
+    # The executor's callbacks. `_done` receives the tasks that returned None without a log, and `_ended` the rest.
     def _ended(self, outcomes: list[Outcome]) -> None:
-        self.reports.ended(outcomes)
-        self.inbox.ended(outcomes)
+        self.reports.ended(outcome.key for outcome in outcomes)
+        self.logs.pass_on(outcomes, self.inbox.ended)
 
     def _done(self, keys: list[int]) -> None:
-        self.reports.done(keys)
+        self.reports.ended(keys)
         self.inbox.done(keys)

@@ -81,6 +81,7 @@ class BackgroundParts:
             running.drain.apply,
             components.doubts.watch,
             api.delay_lookup.close_if_idle,
+            lambda: api.log_reader.upkeep(is_voter=local.is_voter()),
             components.runs.sample,
             components.history.store,
             lambda: local.handlers.set_disabled(limits.state().paused_names(Kind.SOURCE)),
@@ -111,6 +112,7 @@ class Parts:
         self._running = running = RunningParts(local, kafka, is_refused=self._is_refused)
         api = ApiParts(local, kafka, running)
         self.api = api.components
+        self._log_writer, self._log_reader = local.logs, api.log_reader
         self._background = background = BackgroundParts(local, kafka, running, api)
 
         # Services are started in this order, and stopped in reverse: first those that use the executor.
@@ -200,6 +202,7 @@ class Parts:
 
         If `until_s` is infinite, the wait lasts at most `RECORDING_S`, and ends when the node loses its quorum.
         """
+        self._log_writer.flush()  # it may be holding outcomes
         keeper, default_s = self._running.partition_keeper, time.monotonic() + RECORDING_S
 
         def is_patient() -> bool:
@@ -214,6 +217,8 @@ class Parts:
         for service in reversed(self._services):
             service.stop()
         self.api.history.store()
+        self._log_writer.stop()
+        self._log_reader.stop()
         self.stop_producers()
         self._kafka.ownership.heartbeat.stop()
         self._running.partition_keeper.stop()

@@ -57,6 +57,8 @@ class RunningParts:
             failed=local.failed,
             watch=kafka.watch,
         )
+        if settings.logs_mb:
+            local.logs.open(kafka.producers.durable)
         local.result_floor = self.results.floor
         self.flow = FlowThread(local, self.scanner, kafka.producers.durable, local.inbox, self.history_buffer)
         self.is_replaced = partial(is_record_replaced, ledger, local.orders.bursts)
@@ -85,7 +87,7 @@ class RunningParts:
 
     def accept_workers(self, loss: LedgerLoss) -> None:
         local = self._local
-        shared = local, self.flow, local.inbox, local.reports, local.workers.totals
+        shared = local, self.flow, local.inbox, local.reports, local.logs, local.workers.totals
         local.workers.open(Host(*shared, self._producer, self.partition_keeper, loss))
 
 

@@ -1,1 +1,1 @@
-"""Queries about single tasks: their state (`tasks.py`), output and explanation, and the tasks in doubt."""
+"""Queries about single tasks: their state (`tasks.py`), log and explanation, and the tasks in doubt."""

@@ -10,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import compress
 
 from quorate.cluster.watched_thread import OnDemandThread
@@ -43,17 +44,21 @@ class FinishWaits:
     def unfinished(self, keys: Sequence[int]) -> list[int]:
         return [key for key, is_done in zip(keys, self._executed(keys), strict=True) if not is_done]
 
-    def add(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
-        """Call `callback` once, on any thread, when the tasks have finished or after the timeout. It must not block."""
+    def add(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> Callable[[], None]:
+        """Call `callback` once, on any thread, when the tasks have finished or after the timeout. It must not block.
+
+        Return a function that ends the wait early.
+        """
         if not keys or timeout_s <= 0 or len(self._callbacks) >= WAITS_MAX:
             callback()
-            return
+            return lambda: None
         wait = _Wait(keys, time.monotonic() + timeout_s)
         self._callbacks[wait] = callback  # before the lookup, so that no change is missed
         self._timeouts.start()
         if timeout_s < CLOSING_POLL_S:
             self._has_short_wait.set()
         self._check(wait)
+        return partial(self._end, wait)
 
     def wait(self, keys: Sequence[int], timeout_s: float) -> None:
         """Block until the tasks have finished, at most for the timeout. The caller's thread keeps its own time."""

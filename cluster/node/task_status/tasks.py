@@ -38,7 +38,7 @@ from quorate.cluster.node.task_status.finish_waits import FinishWaits
 from quorate.cluster.node.workers.sites import Sites
 from quorate.cluster.values.formats.dead_record import DeadRecord
 from quorate.cluster.values.formats.lost_result import NONE_RESULT
-from quorate.cluster.values.task import OutputView, ProgressView, TaskCounts, TaskState, TaskStatus
+from quorate.cluster.values.task import ProgressView, TaskCounts, TaskState, TaskStatus
 from quorate.consensus import ClaimState, Outcome
 
 FETCH_SHARE = 0.7  # of a call's remaining time, for reading results from Kafka
@@ -57,7 +57,7 @@ class NodeTasks:
         context: The parts that the whole node shares.
         sites: Know the tasks in flight on this node and its workers.
         results: Reads results and errors from Kafka.
-        reports: The progress and output of this node's tasks.
+        reports: The progress of this node's tasks.
         delays: Finds delayed tasks.
         waiters: The waits in progress.
         gate: Has the description of a lost ledger that the current one replaced, if any.
@@ -178,10 +178,6 @@ class NodeTasks:
     def when_finished(self, keys: Sequence[int], timeout_s: float, callback: Callable[[], object]) -> None:
         self._sites.flow.note_waiter(keys)
         self._waiters.add(keys, timeout_s, callback)
-
-    def output(self, key: int) -> OutputView | None:
-        text = self._reports.output(key)
-        return None if text is None else OutputView(key=key, node=self._context.settings.name, text=text)
 
     def unfinished_states(self) -> Callable[[int], TaskState]:
         """Return a function for one request that gives an unfinished task's state, without looking for its due time."""

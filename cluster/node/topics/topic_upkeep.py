@@ -15,10 +15,10 @@ from quorate.cluster.kafka.access.access_check import LoginRefused
 from quorate.cluster.kafka.topics.topic_admin import add_partitions, repair_topics, set_size_limit
 from quorate.cluster.kafka.topics.topic_settings import UnsafeTopics
 from quorate.cluster.values.errors import SettingsError, Unavailable
-from quorate.cluster.values.log.topics import history_topic, keyed_topics, owner_topic, tasks_topic
+from quorate.cluster.values.log.topics import history_topic, keyed_topics, logs_topic, owner_topic, tasks_topic
 from quorate.cluster.values.settings import NodeSettings
 
-HISTORY_S = 30 * 86_400.0  # older history is deleted even below the size limit
+HISTORY_S = 30 * 86_400.0  # older history and logs are deleted even below the size limit
 RETRY_S = 2.0
 
 _log = logging.getLogger(__name__)
@@ -53,11 +53,13 @@ def _adjust(settings: NodeSettings, count_voters: Callable[[], int]) -> None:
     _repair(settings, dry_run=False)
     if settings.history_mb:
         set_size_limit(kafka, history_topic(prefix), settings.history_mb * 1_000_000, HISTORY_S)
+    if settings.logs_mb:
+        set_size_limit(kafka, logs_topic(prefix), settings.logs_mb * 1_000_000, HISTORY_S)
     add_partitions(kafka, [tasks_topic(prefix)], nodes=count_voters())
 
 
 def _repair(settings: NodeSettings, *, dry_run: bool) -> None:
     """Apply the wanted settings to all topics."""
     kafka, prefix = settings.kafka_access, settings.prefix
-    others = [history_topic(prefix), owner_topic(prefix)]
+    others = [history_topic(prefix), logs_topic(prefix), owner_topic(prefix)]
     repair_topics(kafka, keyed_topics(prefix), if_present=others, acks=settings.acks, dry_run=dry_run)

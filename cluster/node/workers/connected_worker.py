@@ -33,6 +33,7 @@ from quorate.cluster.node.members.other_nodes import OtherNodes
 from quorate.cluster.node.members.workers_table import Registration
 from quorate.cluster.node.ordering.task_order import OrderTable
 from quorate.cluster.node.permits.permits_table import PermitsTable
+from quorate.cluster.node.task_logs.log_writer import LogWriter, NodeLogs
 from quorate.cluster.node.workers.connection import Connection
 from quorate.cluster.node.workers.executor_proxy import ExecutorProxy
 from quorate.cluster.node.workers.worker_load import WorkerLoad, WorkerTotals
@@ -61,6 +62,7 @@ class Host(NamedTuple):
     flow: FlowThread
     inbox: FlowInbox
     reports: TaskReports
+    logs: LogWriter
     totals: WorkerTotals
     producer: TaskProducer
     contact: LeaderContact
@@ -121,8 +123,9 @@ class ConnectedWorker:
         self.history = HistoryBuffer(
             lambda name: hidden_by(self.handlers.get(name)), is_enabled=node.settings.history_mb > 0
         )
+        logs = NodeLogs(host.logs, hello.name)
         self.executor = ExecutorProxy(
-            self.handlers, self.registration, hello.revision, connection, self.inbox, host.reports
+            self.handlers, self.registration, hello.revision, connection, self.inbox, host.reports, logs
         )
         self._host = host
         self._connection = connection

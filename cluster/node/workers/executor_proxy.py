@@ -9,6 +9,7 @@ The worker is not trusted beyond its tasks. Whatever it reports about another ke
 from __future__ import annotations
 
 import math
+import secrets
 import threading
 import time
 from collections import Counter, deque
@@ -24,6 +25,7 @@ from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.lifecycle.live_task import Record
 from quorate.cluster.node.lifecycle.task_life import TaskLife
 from quorate.cluster.node.members.workers_table import Registration
+from quorate.cluster.node.task_logs.log_writer import NodeLogs
 from quorate.cluster.values.workers import protocol
 from quorate.cluster.values.workers.protocol import Description, HandlerKind, Report, Room, ToWorker
 from quorate.executor import (
@@ -35,6 +37,8 @@ from quorate.executor import (
     Handler,
     Lane,
     Limits,
+    LogKind,
+    LogRow,
     Obstacle,
     ObstacleKind,
     Outcome,
@@ -44,8 +48,10 @@ from quorate.executor import (
 )
 from quorate.executor.internal_api import (
     NOTE_CHARS_MAX,
+    RUN_BITS,
     TRACEBACK_CHARS_MAX,
     Profile,
+    RunLog,
     RunningTask,
     Snapshot,
     check_name,
@@ -76,7 +82,8 @@ class ExecutorProxy:
         revision: See `Hello.revision`.
         outgoing: The connection.
         inbox: Receives the outcomes.
-        reports: Receives the progress and the output.
+        reports: Receives the progress.
+        logs: Receives the tasks' logs.
 
     Attributes:
         life: The worker's tasks in flight. Set it before any other use.
@@ -93,6 +100,7 @@ class ExecutorProxy:
         outgoing: Outgoing,
         inbox: FlowInbox,
         reports: TaskReports,
+        logs: NodeLogs,
     ) -> None:
         self.handlers = handlers
         self.is_leaving = False
@@ -102,6 +110,7 @@ class ExecutorProxy:
         self._outgoing = outgoing
         self._inbox = inbox
         self._reports = reports
+        self._logs = logs
         self._lock = threading.Lock()
         self._unsent: list[ToWorker] = []  # from the current turn
         self._open: dict[int, bool] = {}  # the runs (True) and checks (False) whose outcomes are due, by key
@@ -292,8 +301,8 @@ class ExecutorProxy:
             self._inbox.wake()
         if keys := [key for key in report.acknowledged if self._open.get(key)]:
             self._inbox.put(Acknowledgments(keys))
-        if report.output:
-            self._reports.printed([(key, text[-OUTPUT_CHARACTERS_MAX:]) for key, text in report.output if is_open(key)])
+        if report.log:
+            self._logs.add([part for part in report.log if is_open(part.key)])
         if report.progress:
             own = (
                 each for each in report.progress if is_open(each.key) and math.isfinite(each.done + (each.total or 0))
@@ -302,7 +311,7 @@ class ExecutorProxy:
         if costs := [(key, cost) for key, cost in report.costs if is_open(key)]:
             self._inbox.corrected(costs)
         if keys := self._close([key for key in report.done if self._open.get(key)]):
-            self._reports.done(keys)
+            self._reports.ended(keys)
             self._inbox.ran(report.run_times)
             self._inbox.done(keys)
         if report.outcomes:
@@ -315,8 +324,20 @@ class ExecutorProxy:
     def _ended(self, reported: Iterable[Outcome]) -> None:
         by_key = {one.seq: (_of_run if self._open.get(one.seq) else _of_check)(one) for one in reported}
         if outcomes := [by_key[key] for key in self._close(by_key)]:
-            self._reports.ended(outcomes)
-            self._inbox.ended(outcomes)
+            if not self._revision:
+                self._log_final_output(outcomes)
+            self._reports.ended(outcome.key for outcome in outcomes)
+            self._logs.pass_on(outcomes, self._inbox.ended)
+
+    def _log_final_output(self, outcomes: Iterable[Outcome]) -> None:
+        """Store the output in these outcomes as their logs, because a worker of 0.7 sends no others."""
+        for outcome in outcomes:
+            if outcome.output:
+                key, now_ms = outcome.key, wall_clock_ms()
+                log = RunLog(key, key, self.life.claim_of(key)[0] or 1, secrets.randbits(RUN_BITS))
+                log.add(LogRow(LogKind.OUTPUT.value, now_ms, outcome.output.encode()))
+                log.end(outcome.status.value, now_ms)
+                self._logs.add(log.take())
 
     def _update_room(self, room: Room, report: Report) -> bool:
         """Return whether tasks may be able to start now that could not before."""

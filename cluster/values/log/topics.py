@@ -6,6 +6,7 @@
 <prefix>.dead          the dead-letter queue
 <prefix>.results       the results of tasks
 <prefix>.history       recently finished runs
+<prefix>.logs          the logs of tasks
 <prefix>.cluster       the *owner topic*, which records the cluster that owns this prefix
 """
 
@@ -23,6 +24,7 @@ PARKED = "parked"  # in backlog reports: tasks that cannot run now, such as thos
 DELAYED = "delayed"  # in backlog reports: all delay tiers together
 PARTITIONS = 6  # the default for a topic
 TASK_PARTITIONS_MAX = 96
+LOGS_PARTITION = 0  # the only one, so that all logs have one order
 TIER_PARTITIONS = 3  # enough, because a tier's consumer only forwards records, tens of thousands per second
 # The lane of a handler whose cost is unknown. A task in this lane has its own process, so its cost is measured exactly.
 DEFAULT_LANE = "cpu-short"
@@ -57,6 +59,10 @@ def history_topic(prefix: str) -> str:
     return f"{prefix}.history"
 
 
+def logs_topic(prefix: str) -> str:
+    return f"{prefix}.logs"
+
+
 def delay_topic(prefix: str, wait_s: int | None) -> str:
     """Return the topic of the tier with this wait, or the near topic for None."""
     return f"{prefix}.delay.near" if wait_s is None else f"{prefix}.delay.{wait_s}s"
@@ -78,7 +84,7 @@ def partitions_of(topic: str, voters: int) -> int:
     The voters divide the task topic's partitions among themselves. To balance their load, the count is doubled until
     there are at least two partitions per voter, or `TASK_PARTITIONS_MAX` in all.
     """
-    if is_owner_topic(topic) or is_history_topic(topic):
+    if is_owner_topic(topic) or is_dispensable(topic):
         return 1
     if is_tier(topic):
         return TIER_PARTITIONS
@@ -111,9 +117,9 @@ def is_results_topic(topic: str) -> bool:
     return topic.endswith(".results")
 
 
-def is_history_topic(topic: str) -> bool:
-    """Return whether this is the history topic. It has a single partition, so that its records stay in order."""
-    return topic.endswith(".history")
+def is_dispensable(topic: str) -> bool:
+    """Return whether tasks can run without this topic. It has a size limit, and one partition to keep it in order."""
+    return topic.endswith((".history", ".logs"))
 
 
 def keyed_topics(prefix: str) -> list[str]:
@@ -123,7 +129,7 @@ def keyed_topics(prefix: str) -> list[str]:
 
 def all_topics(prefix: str) -> list[str]:
     """Return all topics except the owner topic."""
-    return [*keyed_topics(prefix), history_topic(prefix)]
+    return [*keyed_topics(prefix), history_topic(prefix), logs_topic(prefix)]
 
 
 def all_groups(prefix: str) -> list[str]:

@@ -47,6 +47,7 @@ from quorate.cluster.values.views.nodes import (
 )
 from quorate.cluster.values.views.queues import QueuesView, QueueView, RunNowView, UnfinishedPage, UnfinishedView
 from quorate.cluster.values.views.search import FoundTask, SearchPage, TaskQuery
+from quorate.cluster.values.views.task_logs import LogEntry, LogPage
 from quorate.cluster.values.views.workers import LostWorkerView, WorkerState, WorkerView
 
 __all__ = [
@@ -72,6 +73,8 @@ __all__ = [
     "LaneView",
     "LanesView",
     "LimitsView",
+    "LogEntry",
+    "LogPage",
     "LostWorkerView",
     "MachineView",
     "MemberView",

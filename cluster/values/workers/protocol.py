@@ -22,7 +22,19 @@ from typing import Annotated
 import msgspec
 from msgspec import Meta, Struct
 
-from quorate.executor import Label, Lane, Limits, Obstacle, Outcome, Progress, Reason, RunnerStatistics, Task, TaskPlace
+from quorate.executor import (
+    Label,
+    Lane,
+    Limits,
+    LogPart,
+    Obstacle,
+    Outcome,
+    Progress,
+    Reason,
+    RunnerStatistics,
+    Task,
+    TaskPlace,
+)
 from quorate.executor.internal_api import EDGES_S, PoolState, RunningTask
 
 PROTOCOL = 1
@@ -138,7 +150,7 @@ class Hello(_Message, frozen=True):
         held: The number of `Held` messages that follow.
         interrupted: The keys of the latest runs that had started when a host stopped them.
         revision: The worker's `REVISION`. From 1 on, it runs tasks without a lease, and knows `Received`, `Move`, `Echo`,
-            `AskRunners`, `Run.arguments_at` and `Task.tags`.
+            `AskRunners`, `Run.arguments_at` and `Task.tags`. It sends `Report.log`.
         session: The session of its latest `Welcome`. Only that one is renewed before the next `Welcome`.
     """
 
@@ -175,6 +187,8 @@ class Report(_Message, frozen=True):
         descriptions: Those that were asked for or have changed, by handler and kind.
         forgets: Whether the host must forget all earlier descriptions, because the worker no longer updates them.
         acknowledged: The runs that have started and must never be repeated. Each new host gets them again.
+        output: Sent only by version 0.7, and ignored.
+        log: New parts of the tasks' logs. Each new host gets the latest ones again.
     """
 
     outcomes: list[Outcome] = []
@@ -187,6 +201,7 @@ class Report(_Message, frozen=True):
     descriptions: dict[HandlerKind, Description] = {}
     forgets: bool = False
     acknowledged: list[int] = []
+    log: list[LogPart] = []
 
 
 class Beat(_Message, frozen=True):

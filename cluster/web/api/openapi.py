@@ -17,7 +17,8 @@ from typing import Any, get_args, get_origin, get_type_hints
 from quorate.cluster.client.submitting.json_tasks import SECONDS, TEXTS
 from quorate.cluster.values.definition import help_of
 from quorate.cluster.values.task import TASK_OPTIONS, UNIQUE_SCOPE_HELP, Cancellation, NewTask, TaskStatus
-from quorate.cluster.values.views import SearchPage
+from quorate.cluster.values.views import LogEntry, SearchPage
+from quorate.cluster.values.views.task_logs import ENTRY_FIELDS
 from quorate.cluster.web.api.requests import LIMIT_MAX, WAIT_MAX_S
 from quorate.cluster.web.api.responses import ERRORS, FAILURES, KEY_FIELDS, STATUS_FIELDS
 
@@ -105,11 +106,31 @@ def _paths() -> Json:
         ],
         "responses": {"200": _content("SearchPage", "The matches."), **_errors()},
     }
+    events = (
+        "Server-sent events. Each entry is an event with its `kind` as the name, its cursor as the ID, and a `LogEntry` "
+        "as the data. The events `note` and `complete` have a `LogNote`. A stream without `complete` can be resumed."
+    )
+    log = {
+        "operationId": "followLog",
+        "summary": "Stream a task's output, progress and emitted values, until the task has finished.",
+        "parameters": [
+            key,
+            _parameter("Last-Event-ID", "header", {"type": "string"}, "Resume behind this event. Overrides `after`."),
+            _parameter("after", "query", {"type": "string"}, "Start behind the event with this ID."),
+            _parameter("follow", "query", {"type": "boolean", "default": True}, "If false, end with what is stored."),
+        ],
+        "responses": {
+            "200": {"description": events, "content": {"text/event-stream": {"schema": {"type": "string"}}}},
+            "204": {"description": "The ID is that of the event `complete`, so a browser must not reconnect."},
+            **_errors(),
+        },
+    }
     return {
         "/search": {"get": search},
         "/tasks": {"post": submit, "get": find},
         "/tasks/{key}": {"get": status, "delete": cancel},
         "/tasks/{key}/result": {"get": result},
+        "/tasks/{key}/log": {"get": log},
     }
 
 
@@ -130,6 +151,9 @@ def _schemas() -> Json:
         "tags": _value("array", help_of(NewTask, "tags"), items={"type": "string"}),
         "key": key | {"description": "The key from an earlier submit's error. Reusing it creates no second task."},
     }
+    logged = _properties(LogEntry)
+    entry = {name: logged[name] for name in (*ENTRY_FIELDS, "text", "progress")}
+    entry["value"] = {"description": "The emitted value. Types that JSON lacks are strings."}
     error = _object(
         code=_value("string", "The reason, for programs.", enum=list(ERRORS)),
         error=_value("string", "The reason, for people."),
@@ -145,6 +169,8 @@ def _schemas() -> Json:
         "SearchPage": _object(**_properties(SearchPage)),
         "Result": _object(key=key, result={"description": "The return value. Types that JSON lacks are strings."}),
         "Cancellation": _object(**_properties(Cancellation) | {"key": key}),
+        "LogEntry": _object(**entry) | {"required": list(ENTRY_FIELDS)},
+        "LogNote": _object(note=_value("string", "Why there is no log or its end is missing, or an empty string.")),
         "Error": error | {"required": ["code", "error"]},
     }
 

@@ -79,8 +79,8 @@ def parse_limit(text: str) -> int:
     return int(text)
 
 
-def parse_flag(query: Mapping[str, str], name: str) -> bool:
-    """Parse a query parameter that is false by default."""
-    if (text := query.get(name, "false")) not in ("true", "false"):
+def parse_flag(query: Mapping[str, str], name: str, default: str = "false") -> bool:
+    """Parse a query parameter that is true or false."""
+    if (text := query.get(name, default)) not in ("true", "false"):
         raise Refused(f"{name} is {text[:40]!r}: use true or false")
     return text == "true"

@@ -53,8 +53,12 @@ FAILURES = {  # the final states without a result, whose names are also error co
 
 
 def json_response(body: dict[str, Any], status: int = 200) -> Response:
-    """Return `body` as JSON. The output is ASCII, so that no text in it can fail to encode."""
-    return Response(json.dumps(_json_value(body)) + "\n", status, media_type="application/json")
+    return Response(json_line(body) + "\n", status, media_type="application/json")
+
+
+def json_line(body: dict[str, Any]) -> str:
+    """Return `body` as one line of JSON. It is ASCII, so that no text in it can fail to encode."""
+    return json.dumps(_json_value(body))
 
 
 def error_response(code: str, message: str, **details: Any) -> Response:

@@ -26,6 +26,7 @@ from quorate.cluster.values.errors import Exhausted, QuorateError, Refused, Resu
 from quorate.cluster.values.query_text import parse_query
 from quorate.cluster.values.task import TaskState
 from quorate.cluster.web.api import responses
+from quorate.cluster.web.api.log_events import LogStreams, serve_log
 from quorate.cluster.web.api.openapi import openapi_document
 from quorate.cluster.web.api.requests import BODY_BYTES_MAX, parse_flag, parse_limit, parse_wait_s, submitted_task
 from quorate.cluster.web.authorizer import RequestAuthorizer, json_bytes
@@ -109,19 +110,21 @@ OPERATIONS: Mapping[str, Mapping[str, Operation]] = {
         "DELETE": Operation(_cancel, "Cancel", ("kill", "dependents")),
     },
     "/tasks/{key}/result": {"GET": Operation(_result, "Wait", ("wait_s",))},
+    "/tasks/{key}/log": {"GET": Operation(serve_log, "Log", ("after", "follow"))},
 }
 
 
 class HttpApi:
     """Builds the ASGI application, `app`, whose paths are relative to where it is mounted."""
 
-    def __init__(self, authorizer: RequestAuthorizer, calls: NodeCalls) -> None:
+    def __init__(self, authorizer: RequestAuthorizer, calls: NodeCalls, log_streams: LogStreams) -> None:
         self._authorizer = authorizer
         self._calls = calls
         self._running: dict[Operation, int] = {}
         routes = [Route(path, self._endpoint(methods), methods=list(methods)) for path, methods in OPERATIONS.items()]
         handlers: dict[Any, Any] = dict.fromkeys((HTTPException, QuorateError, Exception), _error)
         self.app = Starlette(routes=[*routes, Route("/openapi.json", _document)], exception_handlers=handlers)
+        self.app.state.log_streams = log_streams
         self.app.router.redirect_slashes = False  # the redirect would lose a proxy's path prefix
 
     def _endpoint(self, methods: Mapping[str, Operation]) -> Callable[[Request], Awaitable[Response]]:

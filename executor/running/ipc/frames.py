@@ -15,7 +15,7 @@ from quorate.executor.errors import FrameError
 
 # The version of the messages. A node rejects a worker with another version, which can happen if the package is
 # upgraded on disk while the node runs.
-PROTOCOL = 7
+PROTOCOL = 8
 BACKGROUND_S = 10.0  # after a drain, how long a worker may wait for the threads that its finished tasks have left
 FRAME_BYTES_MAX = 16 * 1024 * 1024
 _LENGTH = struct.Struct(">I")

@@ -22,6 +22,7 @@ from quorate.executor.handlers.declaration import Handler
 from quorate.executor.running.ipc.frames import PROTOCOL, Message
 from quorate.executor.running.ipc.result_row import ResultRow
 from quorate.executor.values.encoding.payload import PAYLOAD_BYTES_MAX
+from quorate.executor.values.run_log import VALUE_BYTES_MAX, LogKind, LogRow
 from quorate.executor.values.task import Status
 
 Number = Annotated[int, Meta(le=2**63 - 1)]
@@ -138,10 +139,15 @@ class TaskProgress(_Message, tag="progress"):
     note: str
 
 
-class TasksOutput(_Message, tag="output"):
-    """What running tasks have printed so far, each with its `Task.seq`."""
+class TasksLogged(_Message, tag="log"):
+    """New rows of running tasks' logs, by task number. They precede the tasks' outcomes."""
 
-    texts: list[tuple[int, str]]
+    logs: list[tuple[int, list[LogRow]]]
+
+    def __post_init__(self) -> None:
+        for _, rows in self.logs:
+            if any(len(row.data) > VALUE_BYTES_MAX and row.kind != LogKind.OUTPUT for row in rows):
+                raise ValueError("a row is too large")
 
 
 class TaskWaits(_Message, tag="waits"):
@@ -161,7 +167,7 @@ _Report = (
     | Heartbeat
     | TaskCost
     | TaskProgress
-    | TasksOutput
+    | TasksLogged
     | TaskWaits
 )
 RunnerMessage = WorkerReady | _Report

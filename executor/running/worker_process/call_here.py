@@ -32,8 +32,8 @@ from quorate.executor.running.worker_process.calls import (
 )
 from quorate.executor.running.worker_process.forms.thread_interrupt import raise_in_thread, withdraw_interrupt
 from quorate.executor.running.worker_process.lazy_results import awaited, in_new_loop
+from quorate.executor.running.worker_process.log_here import LogReceiver, LogsHere
 from quorate.executor.running.worker_process.reporting.batch_outcomes import batch_results, failed_call
-from quorate.executor.running.worker_process.task_context import context_of
 from quorate.executor.running.worker_process.wrapped_call import wrapped
 from quorate.executor.values.current_task import working_for
 from quorate.executor.values.task import Outcome, Status, Task
@@ -43,61 +43,66 @@ TIMER_MIN_S = 0.001  # minimum delay when a previous timer is restored, because 
 FAILURES = (Exception, SystemExit, TimeLimitExceeded, TaskCancelled, AlreadyMarked)
 
 
-def run_here(task: Task) -> Outcome:
-    """Run a handler that is declared in this process, or its check, and return the outcome."""
+def run_here(task: Task, on_log: LogReceiver) -> Outcome:
+    """Run a task whose handler is declared in this process, and return its outcome. `on_log` receives its log."""
     call: HandlerCall | None = None
+    logs = LogsHere([task], on_log)
     try:
-        call, context = _prepare(task)
+        call = _find(task)
+        context = logs.context(task, call.retry)
         args, kwargs = call.arguments(task.arguments, lambda: context)
         function = _wrapped(call, [task], context)
-        with working_for(task):
+        with working_for(task), logs.capturing():
             value = result_bytes(call.handler, call_here(call, function, call.timeout_s, args, kwargs))
     except FAILURES as error:
-        return _failed(call, task, error)
-    return Outcome(task.seq, task.key, Status.DONE, value)
+        return logs.end([_failed(call, task, error)])[0]
+    return logs.end([Outcome(task.seq, task.key, Status.DONE, value)])[0]
 
 
-async def run_in_loop(task: Task) -> Outcome:
+async def run_in_loop(task: Task, on_log: LogReceiver) -> Outcome:
     """Like `run_here`, but await a coroutine function in the current loop and run any other handler in a thread."""
     call: HandlerCall | None = None
+    logs = LogsHere([task], on_log)
     try:
-        call, context = _prepare(task)
+        call = _find(task)
         if not call.is_async:
-            return await asyncio.to_thread(run_here, task)
+            return await asyncio.to_thread(run_here, task, on_log)
+        context = logs.context(task, call.retry)
         args, kwargs = call.arguments(task.arguments, lambda: context)
         function = partial(_wrapped(call, [task], context), *args, **kwargs)
-        with working_for(task):
+        with working_for(task), logs.capturing():
             value = result_bytes(call.handler, await _await_with_timeout(call, function, call.timeout_s))
     except FAILURES as error:
-        return _failed(call, task, error)
-    return Outcome(task.seq, task.key, Status.DONE, value)
+        return logs.end([_failed(call, task, error)])[0]
+    return logs.end([Outcome(task.seq, task.key, Status.DONE, value)])[0]
 
 
-def run_batch_here(tasks: Sequence[Task]) -> list[Outcome]:
+def run_batch_here(tasks: Sequence[Task], on_log: LogReceiver) -> list[Outcome]:
     """Run tasks of a batch handler that is declared in this process in one call, and return their outcomes."""
-    call, _ = _prepare(tasks[0])
+    call, logs = _find(tasks[0]), LogsHere(tasks, on_log)
     try:
-        items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
+        items = [call.batch_item(task.arguments, logs.context(task, call.retry)) for task in tasks]
         function = _wrapped(call, tasks, items[0].context)
-        with working_for(tasks[0]):
-            return _batch_ended(call, tasks, call_here(call, function, call.timeout_s, [items], {}))
+        with working_for(tasks[0]), logs.capturing():
+            outcomes = _batch_ended(call, tasks, call_here(call, function, call.timeout_s, [items], {}))
     except FAILURES as error:
-        return _batch_failed(call, tasks, error)
+        outcomes = _batch_failed(call, tasks, error)
+    return logs.end(outcomes)
 
 
-async def run_batch_in_loop(tasks: Sequence[Task]) -> list[Outcome]:
+async def run_batch_in_loop(tasks: Sequence[Task], on_log: LogReceiver) -> list[Outcome]:
     """Like `run_batch_here`, but in the current loop or a thread, as `run_in_loop` does."""
-    call, _ = _prepare(tasks[0])
+    call, logs = _find(tasks[0]), LogsHere(tasks, on_log)
     if not call.is_async:
-        return await asyncio.to_thread(run_batch_here, tasks)
+        return await asyncio.to_thread(run_batch_here, tasks, on_log)
     try:
-        items = [call.batch_item(task.arguments, context_of(task, call.retry)) for task in tasks]
-        function = _wrapped(call, tasks, items[0].context)
-        with working_for(tasks[0]):
-            returned = await _await_with_timeout(call, partial(function, items), call.timeout_s)
-        return _batch_ended(call, tasks, returned)
+        items = [call.batch_item(task.arguments, logs.context(task, call.retry)) for task in tasks]
+        function = partial(_wrapped(call, tasks, items[0].context), items)
+        with working_for(tasks[0]), logs.capturing():
+            outcomes = _batch_ended(call, tasks, await _await_with_timeout(call, function, call.timeout_s))
     except FAILURES as error:
-        return _batch_failed(call, tasks, error)
+        outcomes = _batch_failed(call, tasks, error)
+    return logs.end(outcomes)
 
 
 def _batch_ended(call: HandlerCall, tasks: Sequence[Task], returned: object) -> list[Outcome]:
@@ -121,10 +126,9 @@ def _batch_failed(call: HandlerCall, tasks: Sequence[Task], error: BaseException
     return [failed._replace(seq=task.seq, key=task.key) for task in tasks]
 
 
-def _prepare(task: Task) -> tuple[HandlerCall, Context]:
-    """Return the task's call and context. Raises `UnknownHandler`."""
-    call = CallResolver(RunnableHandlers()).find(task.handler, task.kind)
-    return call, context_of(task, call.retry)
+def _find(task: Task) -> HandlerCall:
+    """Return the task's call. Raises `UnknownHandler`."""
+    return CallResolver(RunnableHandlers()).find(task.handler, task.kind)
 
 
 def _wrapped(call: HandlerCall, tasks: Sequence[Task], context: Context) -> Callable[..., Any]:

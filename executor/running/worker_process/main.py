@@ -132,7 +132,7 @@ def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
     threads = TaskThreads(spec.source.parts)
     threads.install()
     task_log, failures = TaskLog(output), FailureReports(output)
-    side_thread = SideThread(control, failures.report, output, programs)
+    side_thread = SideThread(control, failures.report, output.log, programs)
     saved_modules = None if spec.modules_fd is None else SavedModules(spec.modules_fd)
     try:
         handlers = load(spec.source) if preloaded is None else preloaded.handlers
@@ -142,7 +142,7 @@ def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
             data_socket=data,
             slot_table=table,
             resolver=CallResolver(handlers, is_worker=True),
-            results=ResultSender(data, failures),
+            results=ResultSender(data, failures, output.log),
             output=output,
             side_thread=side_thread,
             leases=LeaseWatch(table),
@@ -150,6 +150,7 @@ def main(spec: WorkerSpec, preloaded: Preloaded | None = None) -> int:
             programs=programs,
             threads=threads,
         )
+        side_thread.send_log = services.results.flush
         form = _form(spec, services)
         # Async hooks run in the same event loop as the handlers. A threaded worker has none, so each gets a new loop.
         run_awaitable = in_new_loop if isinstance(form, ThreadsForm) else form.wait_for

@@ -27,7 +27,7 @@ from quorate.executor.handlers.failure import Failure
 from quorate.executor.running.ipc.frames import FrameReader, Message, encode_frame
 from quorate.executor.running.ipc.receiving import receive_bytes
 from quorate.executor.running.worker_process.process_tree import TreeMeter, resident_bytes
-from quorate.executor.running.worker_process.reporting.output import Output
+from quorate.executor.running.worker_process.reporting.log_buffer import LogBuffer
 from quorate.executor.running.worker_process.reporting.thread_clocks import ThreadClocks
 from quorate.executor.running.worker_process.task_programs import TaskPrograms
 
@@ -106,16 +106,17 @@ class SideThread:
     Before each heartbeat, the thread *probes* the contention for the GIL: it sleeps briefly, and measures how late it
     wakes up. `probe_s` is the last such delay, without the time spent waiting for a CPU core.
 
-    `failed` is called when the node reports that the process of a task has died. It must not block. The `output` of
-    running tasks is sent with the heartbeats.
+    `failed` is called when the node reports that the process of a task has died. It must not block. Whenever the rows
+    in `log` are due, the thread calls `send_log`, which is set once the worker can send results.
 
     `stopping` holds the numbers of the tasks that a shutdown affects, and `exit_by_s` is the end of its grace period.
     """
 
     def __init__(
-        self, control: socket.socket, failed: Callable[[Failure], None], output: Output, programs: TaskPrograms
+        self, control: socket.socket, failed: Callable[[Failure], None], log: LogBuffer, programs: TaskPrograms
     ) -> None:
-        self._output = output
+        self.log = log
+        self.send_log: Callable[[], None] = lambda: None
         self._programs = programs
         self.reports = ProgressReports(self.wake, time.monotonic)
         self.probe_s = 0.0
@@ -131,6 +132,7 @@ class SideThread:
         self._form: WorkerForm | None = None
         self._drain: Callable[[], None] = lambda: None
         self._thread = threading.Thread(target=self._run, name="side", daemon=True)
+        log.wake = self.wake
         self._thread.start()
 
     def attach(self, form: WorkerForm, drain: Callable[[], None], hello: list[object]) -> None:
@@ -186,7 +188,8 @@ class SideThread:
                 self._is_dozing = False
                 tree.restart()
                 next_beat_s = time.monotonic() + BEAT_EVERY_S / 2
-            wait_s = max(0.0, (next_beat_s if self._is_dozing else min(next_beat_s, next_tick_s)) - time.monotonic())
+            due_s = min(next_beat_s, math.inf if self._is_dozing else next_tick_s, self.log.due_s)
+            wait_s = max(0.0, due_s - time.monotonic())
             for descriptor, _ in poller.poll(wait_s * 1000 + 1):
                 if descriptor == self._wakeup:
                     with contextlib.suppress(BlockingIOError):
@@ -211,6 +214,8 @@ class SideThread:
             else:  # the handlers are still loading
                 next_beat_s = next_tick_s = now_s + BEAT_EVERY_S
             self._send()
+            if self.log.is_due(now_s):
+                self.send_log()
 
     def _beat(self, form: WorkerForm, clocks: ThreadClocks, tree: TreeMeter) -> None:
         """Queue a heartbeat, and start dozing if the worker has had nothing to do since the last one."""
@@ -219,8 +224,6 @@ class SideThread:
         self._probe(clocks)
         usage = tree.read()
         self._messages.append(["beat", resident_bytes(os.getpid()), self.probe_s, form.blocking_task, *usage])
-        if texts := self._output.unfinished():
-            self._messages.append(["output", texts])
         self._is_dozing = is_idle and self._was_idle and not (had_tasks or usage.tasks)
         self._was_idle = is_idle
 

@@ -45,7 +45,7 @@ class TaskContext:
         _number: The number by which the node identifies this run.
         fields: The task that runs.
         _retry: The handler's retry policy.
-        _side_thread: Sends the task's progress reports, and knows of a shutdown.
+        _side_thread: Sends the task's progress reports and its log, and knows of a shutdown.
         _costs: Receives the task's corrected cost under its number.
         is_cancelled: Returns whether the task has been interrupted.
     """
@@ -75,12 +75,17 @@ class TaskContext:
             self._context = context_of(
                 self.fields,
                 self._retry,
-                report=partial(self._side_thread.reports.add, self._number),
+                report=self._report,
+                emit=partial(self._side_thread.log.emit, self._number),
                 report_cost=partial(self._costs.__setitem__, self._number),
                 is_cancelled=self.is_cancelled,
                 is_stopping=partial(self._side_thread.stopping.__contains__, self._number),
             )
         return self._context
+
+    def _report(self, done: float, total: float | None, note: str) -> None:
+        self._side_thread.reports.add(self._number, done, total, note)
+        self._side_thread.log.progress(self._number, done, total, note)
 
     @property
     def trace(self) -> str:
@@ -97,6 +102,7 @@ class TaskContext:
         return 0.0 if self._context is None else self._context.io_s
 
     def end(self) -> None:
-        """Discard the pending progress report, because the task has ended."""
+        """Log the last progress report. The status no longer needs it, because the task has ended."""
         if self._context is not None:
             self._side_thread.reports.forget(self._number)
+            self._side_thread.log.log_progress(self._number)

@@ -19,7 +19,7 @@ def run(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Outcome]]:
         return Task(1, 1, 1, name, encode_arguments([3], {}))
 
     if request.param == "in process":
-        yield lambda name: run_here(task(name))
+        yield lambda name: run_here(task(name), [].extend)
         return
     outcomes: queue.Queue[list[Outcome]] = queue.Queue()
     with Executor([lazy_handlers.__name__], workers=1, on_outcomes=outcomes.put) as executor:

@@ -15,6 +15,7 @@ from quorate.executor import (
     Guarantee,
     Label,
     Limits,
+    LogPart,
     Outcome,
     Progress,
     Source,
@@ -226,7 +227,7 @@ class ExecutorHarness:
         self.outcomes: dict[int, Outcome] = {}
         self.labels: list[Label] = []
         self.progress: list[Progress] = []
-        self.output: list[tuple[int, str]] = []
+        self.log: list[LogPart] = []
         self._changed = threading.Condition()
         self._seq = 0
         self.executor = Executor(
@@ -237,7 +238,7 @@ class ExecutorHarness:
             on_outcomes=self._take,
             on_labels=self._note(self.labels),
             on_progress=self._note(self.progress),
-            on_output=self._note(self.output),
+            on_log=self._note(self.log),
             limits=limits,
             guarantee=guarantee,
         )

@@ -131,5 +131,5 @@ def test_a_handler_may_reconfigure_stdout(harness):
 @pytest.mark.parametrize("handler", ["printing", "printing_in_loop"])
 def test_the_output_of_a_running_task_is_reported(harness, handler):
     harness.offer(handler)
-    harness.until(lambda: bool(harness.output), "no output came")
-    assert [text for _, text in harness.output][-1].startswith("step one")
+    harness.until(lambda: bool(harness.log), "no output came")
+    assert harness.log[0].rows[0].data.startswith(b"step one")

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import importlib
+import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -44,6 +46,26 @@ def test_the_fastapi_example_runs_on_the_in_memory_cluster(quorate_async_client:
             assert (await web.get(address)).json() == {"state": "waiting", "result": None}
             await quorate_async_client.run_all()
             assert (await web.get(address)).json() == {"state": "done", "result": "receipt 7 went to ann"}
+
+    asyncio.run(test())
+
+
+def test_the_streaming_example_sends_each_word_once_and_resumes(quorate_async_client: AsyncMemoryClient) -> None:
+    app = importlib.import_module("examples.web.fastapi_stream").app
+
+    def words(events: str) -> list[str]:
+        return [json.loads(data)["text"] for data in re.findall(r"^data: (\{.*)", events, re.MULTILINE)]
+
+    async def test() -> None:
+        transport = httpx.ASGITransport(app)
+        async with app.router.lifespan_context(app), httpx.AsyncClient(transport=transport, base_url="http://x") as web:
+            key = (await web.post("/stories", params={"topic": "a fox"})).json()["task"]
+            await quorate_async_client.run_all()
+            events = (await web.get(f"/stories/{key}")).text
+            assert "".join(words(events)).strip() == await quorate_async_client.result(int(key))
+            assert events.endswith("event: finished\ndata: done\n\n")
+            third = re.findall(r"^id: (.*)", events, re.MULTILINE)[2]
+            assert words((await web.get(f"/stories/{key}", headers={"Last-Event-ID": third})).text) == words(events)[3:]
 
     asyncio.run(test())
 

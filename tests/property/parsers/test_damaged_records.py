@@ -16,17 +16,20 @@ from pyroaring import BitMap64
 
 from quorate.cluster.node.dispatch.loans.loan_messages import decode_message
 from quorate.cluster.node.members.node_news import NodeNews, decode_news
+from quorate.cluster.node.task_logs.group_index import GroupIndex
+from quorate.cluster.node.task_logs.log_pages import PageBuilder
 from quorate.cluster.rpc import quorate_pb2 as pb
 from quorate.cluster.rpc.key_runs import COUNT_KEYS_MAX, KEY_MAX, decode_runs
 from quorate.cluster.rpc.submit_frames import OK, Frame, FrameReader
 from quorate.cluster.rpc.submit_links import _parse_response
-from quorate.cluster.values.errors import QuorateError, RecordError
-from quorate.cluster.values.formats import checkpoint, envelope, log_record
+from quorate.cluster.values.errors import QuorateError, RecordError, Refused
+from quorate.cluster.values.formats import checkpoint, envelope, log_record, task_log_group
 from quorate.cluster.values.formats.dead_record import DeadRecord, decode_dead
 from quorate.cluster.values.formats.delayed_record import decode_delayed
 from quorate.cluster.values.formats.deletion_record import decode_deletions, summary
 from quorate.cluster.values.formats.log_record import from_legacy_topic
 from quorate.cluster.values.formats.owner_record import owner_of
+from quorate.cluster.values.views.task_logs import entry_fields
 from quorate.executor.retries import MISFIT
 from tests.property.parsers.damage import PER_SAMPLE, spliced, wrong_fields
 
@@ -121,7 +124,25 @@ def read_news(status: bytes) -> object:
 
 PLAIN, RECORD = after(b""), (RecordError,)
 CONTENT = [POINTER.position, 10, [[QUEUE, 1, 2, OFFSETS]]]
+
+
+def log_group(parts: Any) -> bytes:
+    return task_log_group.VERSION + msgpack.packb([[7], zlib.compress(msgpack.packb(parts))])
+
+
+def read_task_log(value: bytes) -> object:
+    GroupIndex().add(0, value)
+    page = PageBuilder(7, "")
+    page.add(0, task_log_group.decode_group(value))
+    return [entry_fields(entry) for entry in page.entries]
+
+
+LOG_ROWS = [["output", 1, b"text"], ["progress", 1, msgpack.packb([1.0, None, "n"])], ["value", 1, b"\x01"]]
 FORMATS = {
+    "task logs": Format([["node", [7, 7, 1, 9, 0, LOG_ROWS]]], log_group, read_task_log, RECORD),
+    "task log cursor": Format(
+        "3.1-9.2", lambda text: str(text).encode(), lambda text: PageBuilder(7, text.decode("latin-1")), (Refused,)
+    ),
     "envelope 1": Format(["mail", ARGUMENTS, 0, 1], after(b"QT\x01"), read_task, RECORD),
     "envelope 2": Format(TASK, after(envelope.HEAD), read_task, RECORD),
     "envelope 4": Format([*TASK, OPTIONS], after(envelope.HEAD_WITH_DUTIES), read_task, RECORD),

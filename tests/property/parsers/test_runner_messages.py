@@ -33,6 +33,7 @@ def reports(number: int, seconds: float, text: str) -> list[list[Any]]:
         ["stopped", [number]],
         ["recalled", [number]],
         ["progress", number, seconds, None, text],
+        ["log", [[number, [["output", number, b"text"]]]]],
         ["waits", number, True],
         ["refused", text],
     ]

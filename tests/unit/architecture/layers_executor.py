@@ -42,7 +42,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
         "executor/values/text/reloaded_file.py",
     ),
     # Declarations of handlers, and where they come from.
-    ("executor/handlers/", "executor/values/encoding/canonical.py"),
+    ("executor/handlers/", "executor/values/encoding/canonical.py", "executor/values/run_log.py"),
     ("executor/running/languages/", "executor/handlers/plugins/", "executor/running/submission.py"),
     # Scheduling, as pure decisions: how much may run, what it costs, what waits, who runs it, what is sent next.
     ("executor/scheduling/capacity/",),
@@ -67,6 +67,7 @@ LAYERS: tuple[tuple[str, ...], ...] = (
 CORES: tuple[str, ...] = (
     "executor/scheduling/",
     "executor/values/typed_values/",
+    "executor/values/run_log.py",
     "executor/engine/check_outcome.py",
     "executor/engine/outcome_tracker.py",
     "executor/engine/source_versions.py",

@@ -26,10 +26,6 @@ USED_ELSEWHERE = (
     *("executor/handlers/http_connection.py", "cluster/rpc/submit_links.py:data_received"),  # httptools and asyncio
     *("cluster/server/deferred_waits.py:intercept_service", "cluster/server/guard.py:intercept_service"),  # gRPC
     "executor/running/worker_process/reporting/output.py",  # the methods of `sys.stdout`
-    *(
-        "executor/running/worker_process/reporting/task_log.py:emit",
-        "cluster/celery_apps/consumer/connector.py:emit",
-    ),  # logging
     "cluster/local/local_cluster.py:await_end",  # the tests and the benchmarks
     "cluster/cli/deployment/chaos.py:ONE",  # a value of an option
 )

@@ -95,7 +95,7 @@ class CoroutineTask:
         self._timer: asyncio.TimerHandle | None = None
         self._is_in_handler = False  # whether the handler is running and can be cancelled
         self.capture = self._shared.services.output.capture()
-        self.capture.task = self.fields
+        self.capture.task, self.capture.number = self.fields, self.number
 
     def interrupt(self, why: Interrupt) -> None:
         """Cancel the handler. If it has not started yet, `_start_handler` sees `interrupted` and does not start it."""

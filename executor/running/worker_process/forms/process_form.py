@@ -182,7 +182,7 @@ class ProcessForm:
                     recalled.discard(number)
                     continue
                 self._last_started = interrupt.running = number
-            capture.task = task
+            capture.task, capture.number = task, number
             handler, kind, lease = task.handler, task.kind, task.lease
             self._variables = variables = variables_for(task)
             slot_numbers[0] = number
@@ -274,7 +274,7 @@ class ProcessForm:
         if items:
             # Interrupts and output belong to a single task, so the batch's first task represents the whole call.
             number = next(iter(batch.members))
-            self._capture.task = batch.members[number].fields
+            self._capture.task, self._capture.number = batch.members[number].fields, number
             CURRENT_TASK.set(self._capture.task)
             function = wrapped(call, [member.fields for member in batch.members.values()], batch.members[number].make)
             outcome: Sequence[object] | BaseException

@@ -158,7 +158,7 @@ class TaskThread:
     def run(self, number: int, task: Task, meter: Meter) -> None:
         """Run a task and report its result, unless the thread has been abandoned in the meantime."""
         value, self._sample = None, None
-        self.capture.task = task
+        self.capture.task, self.capture.number = task, number
         error: BaseException | None = None
         has_returned = False
         try:

@@ -1,1 +1,1 @@
-"""What a worker reports about its tasks: outcomes, costs, progress and output."""
+"""What a worker reports about its tasks: outcomes, costs, progress and logs."""

@@ -1,4 +1,4 @@
-"""Captures a task's output. Its tail is stored with the task, and each line is also sent to the node's log.
+"""Captures a task's output for the task's log. Its tail goes into the outcome, and each line to the node's log.
 
 `sys.stdout`, `sys.stderr` and the root logger write to the current capture. If tasks run concurrently, a context
 variable holds the capture of each thread or coroutine. Otherwise one capture applies to the whole process, which
@@ -15,25 +15,25 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any, TextIO
 
+from quorate.executor.running.worker_process.reporting.log_buffer import LogBuffer
 from quorate.executor.running.worker_process.reporting.task_lines import TaskLines
+from quorate.executor.values.run_log import TAIL_BYTES
 from quorate.executor.values.task import Task
 from quorate.executor.values.text.log_lines import LoggedTask, logged_alias
-
-UNFINISHED_MAX = 32  # captures per report, which bounds its size
-OUTPUT_BYTES_MAX = 16_384  # per task; only the end of longer output is kept
 
 
 class Capture:
     """The tail of one task's output. Any thread can write to it.
 
     `task` is the running task, which is used to label log lines. `lines` writes to the
-    node's log. If it is `None`, the output is only stored. The capture is a key of `changed` while it has new text.
+    node's log. If it is `None`, the output is only stored. `log` receives the text while `number` is that of a task.
     """
 
-    __slots__ = ("_changed", "_lines", "_lock", "_partial_line", "task", "text")
+    __slots__ = ("_lines", "_lock", "_log", "_partial_line", "number", "task", "text")
 
-    def __init__(self, lines: TaskLines | None = None, changed: dict[Capture, None] | None = None) -> None:
-        self._changed = {} if changed is None else changed
+    def __init__(self, lines: TaskLines | None = None, log: LogBuffer | None = None) -> None:
+        self._log = log
+        self.number = 0
         self.text = ""
         self.task: Task | None = None
         self._lines = lines
@@ -43,8 +43,9 @@ class Capture:
     def keep(self, text: str) -> None:
         """Append text to the task's stored output."""
         with self._lock:
-            self.text = (self.text + text[-OUTPUT_BYTES_MAX:])[-OUTPUT_BYTES_MAX:]
-            self._changed[self] = None
+            self.text = (self.text + text[-TAIL_BYTES:])[-TAIL_BYTES:]
+        if self.number and self._log is not None:
+            self._log.output(self.number, text)
 
     def print(self, text: str) -> None:
         """Append text to the stored output, and write each completed line to the node's log."""
@@ -53,7 +54,7 @@ class Capture:
             return
         with self._lock:
             *ended, self._partial_line = (self._partial_line + text).split("\n")
-            if len(self._partial_line) > OUTPUT_BYTES_MAX:
+            if len(self._partial_line) > TAIL_BYTES:
                 ended, self._partial_line = [*ended, self._partial_line], ""
         for line in ended:
             self._lines.printed(line, self.name)
@@ -66,19 +67,14 @@ class Capture:
         return LoggedTask(task.handler, task.key, task.attempt, logged_alias.get())
 
     def take(self) -> str | None:
-        """Return and clear the captured text, at most `OUTPUT_BYTES_MAX` bytes, or return `None` if there is none."""
+        """Return and clear the captured text, at most `TAIL_BYTES` bytes, or return `None` if there is none."""
         if not self.text:
             return None
         if self._partial_line:
             self.print("\n")
         with self._lock:
             text, self.text = self.text, ""
-            self._changed.pop(self, None)
-        return _tail(text)
-
-
-def _tail(text: str) -> str:
-    return text.encode("utf-8", "replace")[-OUTPUT_BYTES_MAX:].decode("utf-8", "ignore")
+        return text.encode("utf-8", "replace")[-TAIL_BYTES:].decode("utf-8", "ignore")
 
 
 class Output:
@@ -91,24 +87,14 @@ class Output:
     def __init__(self, lines: TaskLines | None = None) -> None:
         self.process_capture: Capture | None = None
         self.lines = lines
+        self.log = LogBuffer()
         self.is_removed = False  # whether `remove` has restored the real streams
         self._current: ContextVar[Capture | None] = ContextVar("quorate_task_output", default=None)
-        self._changed: dict[Capture, None] = {}  # an ordered set, so that all captures get their turn in a report
         self._real: tuple[TextIO, TextIO] | None = None
 
     def capture(self) -> Capture:
         """Create a capture. It receives output once it is passed to `enter` or assigned to `process_capture`."""
-        return Capture(self.lines, self._changed)
-
-    def unfinished(self) -> list[tuple[int, str]]:
-        """Return the `seq` and the output so far of tasks that have written something since the last call."""
-        found = []
-        for capture in list(self._changed)[:UNFINISHED_MAX]:
-            self._changed.pop(capture, None)
-            task, text = capture.task, capture.text
-            if task and text and task is capture.task:  # otherwise, the task has ended in the meantime
-                found.append((task.seq, _tail(text)))
-        return found
+        return Capture(self.lines, self.log)
 
     def enter(self, capture: Capture | None) -> None:
         """Direct the output of the current thread or coroutine to `capture`."""

@@ -7,8 +7,8 @@ On a timeout or cancellation, an exception called an *interrupt* is raised in th
 *abandoned*: its outcome is sent immediately, and the task is reported again, as *stopped*, if its code ever ends.
 
 Adding a result needs no lock. The buffers are lists that grow at the end and shrink at the front, and each of these
-operations is atomic under the GIL. The node relies on two rules of order: a task's sample and cost arrive no later than
-its outcome, and a task is reported as abandoned before it is reported as stopped.
+operations is atomic under the GIL. The node relies on two rules of order: a task's sample, cost and log arrive no later
+than its outcome, and a task is reported as abandoned before it is reported as stopped.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from quorate.executor.running.worker_process.calls import (
     result_bytes,
 )
 from quorate.executor.running.worker_process.reporting.failure_reports import FailureReports
+from quorate.executor.running.worker_process.reporting.log_buffer import LogBuffer
 from quorate.executor.values.encoding.payload import NO_ARGUMENTS
 from quorate.executor.values.task import Fault, Sample, Status, Task
 
@@ -39,7 +40,7 @@ ABANDON_S = 5.0  # a task that is still running this long after its interrupt is
 class ResultSender:
     """The results that have not been sent yet.
 
-    `data` is the socket to the node. `failures` is notified of every failed run.
+    `data` is the socket to the node. `failures` is notified of every failed run. `log` has the rows of the tasks' logs.
 
     Attributes:
         done: The numbers of tasks that succeeded without a result or output.
@@ -51,7 +52,8 @@ class ResultSender:
         unsent_bytes: The approximate size of the unsent results.
     """
 
-    def __init__(self, data: socket.socket, failures: FailureReports) -> None:
+    def __init__(self, data: socket.socket, failures: FailureReports, log: LogBuffer) -> None:
+        self._log = log
         self.done: list[int] = []
         self.samples: list[list[object]] = []
         self.ended: list[ResultRow] = []
@@ -136,7 +138,7 @@ class ResultSender:
 
     @property
     def _has_unsent(self) -> bool:
-        return bool(self.done or self.ended or self.abandoned or self.stopped)
+        return bool(self.done or self.ended or self.abandoned or self.stopped or self._log)
 
     def flush_and_wait(self) -> None:
         """Like `flush`, but wait until everything has been sent. Call this before the process exits."""
@@ -154,19 +156,22 @@ class ResultSender:
             del self.done[: len(numbers)]
             samples = self.samples[:]
             del self.samples[: len(samples)]
-            frames = self._after_costs(["done", numbers, samples])
+            frames = self._with_reports(["done", numbers, samples])
         frames = self._send_rows("ended", self.ended, frames)
         self.unsent_bytes = 0
         frames = self._send_rows("abandoned", self.abandoned, frames)
         if stopped:
             frames += encode_frame(["stopped", stopped])
-        if frames:
+        if frames := frames + self._log_frame():
             self._socket.sendall(frames)
 
-    def _after_costs(self, message: list[object]) -> bytes:
-        """Encode a message with outcomes, preceded by the costs that were corrected so far."""
+    def _with_reports(self, message: list[object]) -> bytes:
+        """Encode a message with outcomes, preceded by the log rows and the corrected costs that are buffered."""
         costs = [encode_frame(["cost", *self.costs.popitem()]) for _ in range(len(self.costs))]
-        return b"".join([*costs, encode_frame(message)])
+        return b"".join([self._log_frame(), *costs, encode_frame(message)])
+
+    def _log_frame(self) -> bytes:
+        return encode_frame(["log", self._log.take()]) if self._log else b""
 
     def _send_rows(self, kind: str, rows: list[ResultRow], frames: bytes) -> bytes:
         """Send and remove all `rows`, as messages of type `kind`, and return the bytes that are still unsent.
@@ -180,6 +185,6 @@ class ResultSender:
                 row = rows.pop(0)
                 part.append(row)
                 size_bytes += len(row.result or b"") + ROW_TEXT_BYTES
-            self._socket.sendall(frames + self._after_costs([kind, part]))
+            self._socket.sendall(frames + self._with_reports([kind, part]))
             frames = b""
         return frames

@@ -23,6 +23,8 @@ from contextlib import suppress
 
 from quorate.executor.running.worker_process.reporting.output import Output, OutputStream, unbuffer_wrappers
 
+RECORD_FORMAT = "%(levelname)s %(name)s: %(message)s"  # in the task's own log, so it need not name the task
+
 
 class TaskLog(logging.Handler):
     """The root logger's handler, unless the application has configured its own output."""
@@ -30,8 +32,7 @@ class TaskLog(logging.Handler):
     def __init__(self, output: Output) -> None:
         super().__init__()
         self._output = output
-        # This format is for the output that is stored with the task, which need not name the task.
-        self.setFormatter(logging.Formatter("%(levelname)s %(name)s: %(message)s"))
+        self.setFormatter(logging.Formatter(RECORD_FORMAT))
 
     def emit(self, record: logging.LogRecord) -> None:
         if _is_already_written(logging.getLogger(record.name), self):

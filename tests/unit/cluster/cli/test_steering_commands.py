@@ -30,6 +30,7 @@ from quorate.cluster.values.views import (
     LanesView,
     LaneView,
     LimitsView,
+    LogPage,
     NamedLimitView,
     NodeView,
     QueuesView,
@@ -162,6 +163,9 @@ class MemoryNode:
         number = len(self.changes) + 1
         self.changes.append(ChangeView(number=number, at_ms=5000, who=who, verb=verb, subject=subject, value=value))
         return self.limits()
+
+    def log_page(self, key: int, after: str, *, timeout_s: float) -> LogPage:
+        return LogPage(entries=(), cursor="", is_complete=True, note="it was deleted")
 
     def output(self, key: int) -> OutputView | None:
         return OutputView(key=key, node="n1", text="hello\n") if key == 1 else None
@@ -327,7 +331,7 @@ def test_what_a_task_wrote_is_shown_or_said_to_be_gone(api: str) -> None:
     assert json.loads(run("output", "1", "--json", "--api", api)[1]) == {"key": 1, "node": "n1", "text": "hello\n"}
     code, _, said = run("output", "2", "--api", api)
     assert code == 1
-    assert "no output for task 2" in said
+    assert "no output for task 2: it was deleted" in said
 
 
 def test_a_status_tells_where_it_runs_and_how_far_it_is(api: str) -> None:

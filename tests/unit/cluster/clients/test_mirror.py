@@ -28,6 +28,7 @@ from quorate.cluster.values.views import (
     LanesView,
     LaneView,
     LimitsView,
+    LogPage,
     MachineView,
     MemberView,
     NodeView,
@@ -76,6 +77,7 @@ MIRRORED = {
     UnfinishedPage: pb.UnfinishedResponse,
     RunNowView: pb.RunNowView,
     TaskStatus: pb.TaskStatus,
+    LogPage: pb.LogResponse,
 }
 
 

@@ -210,7 +210,7 @@ def traced_raises(is_speechless: bool) -> None:
 def test_how_a_run_ends_is_told_as_without_a_span(spans: InMemorySpanExporter) -> None:
     for arguments in ((), (False,), (True,)):
         task = Task(1, 1, 1, "traced_raises", encode_arguments(arguments, {}))
-        plain, traced = run_here(task), run_here(task._replace(trace=SOUND))
+        plain, traced = run_here(task, [].extend), run_here(task._replace(trace=SOUND), [].extend)
         assert traced == plain
     assert [span.status.status_code for span in named(spans, "run traced_raises")] == [StatusCode.ERROR] * 3
     kinds = [(span.attributes or {})["error.type"] for span in named(spans, "run traced_raises")]

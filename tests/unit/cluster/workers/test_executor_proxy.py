@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from types import SimpleNamespace
 
 import pytest
 
@@ -26,6 +27,8 @@ from quorate.executor import (
     Fault,
     Guarantee,
     Lane,
+    LogPart,
+    LogRow,
     Outcome,
     Progress,
     Status,
@@ -40,10 +43,13 @@ TASK = Task(1, 1, 1, "send", b"")
 class Host:
     """A proxy whose host has claimed key 1."""
 
-    def __init__(self):
+    def __init__(self, revision=REVISION):
         self.inbox, self.reports, self.sent = FlowInbox(), TaskReports(), []
         self.put = self.sent.extend
-        self.proxy = ExecutorProxy({}, Registration(SESSION, 1, b"", SEAL), REVISION, self, self.inbox, self.reports)
+        self.logged = []
+        logs = SimpleNamespace(add=self.logged.extend, pass_on=lambda outcomes, receiver: receiver(outcomes))
+        registration = Registration(SESSION, 1, b"", SEAL)
+        self.proxy = ExecutorProxy({}, registration, revision, self, self.inbox, self.reports, logs)
         life = self.proxy.life = TaskLife()
         record = Record(TASK, 0, RecordOrigin(QUEUE, "t", 0, 1), 0, Terms(guarantee=Guarantee.AT_LEAST_ONCE))
         run = {"attempt": 1, "session": SESSION, "is_recovered": False, "is_stopped": False}
@@ -70,8 +76,18 @@ def test_a_task_is_sent_with_a_ticket_for_its_claim_and_record(host):
 
 def test_nothing_that_a_worker_reports_about_another_task_is_used(host):
     outcomes, progress = [Outcome(9, 1, Status.FAILED, output="x")], [Progress(1, 9, 1.0, None, "")]
-    assert host.report(outcomes=outcomes, done=[9], costs=[(9, 0)], progress=progress, output=[(9, "x")]) == []
-    assert (host.reports.output(9), host.reports.progress(9), len(host.proxy)) == (None, None, 1)
+    log = [LogPart(1, 9, 1, 1, 0, [LogRow("output", 1, b"x")])]
+    assert host.report(outcomes=outcomes, done=[9], costs=[(9, 0)], progress=progress, log=log) == []
+    assert (host.logged, host.reports.progress(9), len(host.proxy)) == ([], None, 1)
+
+
+def test_the_output_of_a_worker_of_0_7_becomes_its_tasks_log():
+    host = Host(revision=0)
+    host.proxy.offer([TASK])
+    host.report(outcomes=[Outcome(1, 1, Status.FAILED, output="why")])
+    [part] = host.logged
+    assert (part.key, part.attempt) == (1, 1)
+    assert [(row.kind, row.data) for row in part.rows] == [("output", b"why"), ("end", b"failed")]
 
 
 def test_an_outcome_cannot_be_redirected_to_another_key(host):

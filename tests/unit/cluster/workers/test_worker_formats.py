@@ -29,6 +29,8 @@ from quorate.executor import (
     Lane,
     Limit,
     Limits,
+    LogPart,
+    LogRow,
     Obstacle,
     ObstacleKind,
     Outcome,
@@ -220,6 +222,13 @@ def test_a_message_has_the_bytes_of_protocol_1(message):
     assert decode(data) == [message]
     [frame] = p.encode_frames([message])
     assert extends(*(msgspec.msgpack.decode(each) for each in (frame, data)))
+
+
+def test_a_report_with_a_log_has_the_bytes_of_version_0_8():
+    report = p.Report(log=[LogPart(seq=1, key=2, attempt=3, run=4, first=5, rows=[LogRow("output", 6, b"text")])])
+    data = bytes.fromhex("919ca65265706f7274909090909090c080c290919601020304059193a66f757470757406c40474657874")
+    assert p.decode_from_worker(data) == [report]
+    assert extends(*(msgspec.msgpack.decode(each) for each in (*p.encode_frames([report]), data)))
 
 
 def test_the_enumerations_have_the_values_of_protocol_1():

@@ -9,6 +9,7 @@ from typing import Any
 from quorate.executor.errors import TaskCancelled
 from quorate.executor.running.ipc.frames import FrameReader
 from quorate.executor.running.worker_process.reporting.failure_reports import FailureReports
+from quorate.executor.running.worker_process.reporting.log_buffer import LogBuffer
 from quorate.executor.running.worker_process.reporting.output import Output
 from quorate.executor.running.worker_process.reporting.result_sender import ResultSender
 from quorate.executor.values.task import Fault, Sample, Status, Task
@@ -23,7 +24,7 @@ def read_all(end: socket.socket) -> list[list[Any]]:
 
 def test_the_last_flush_waits_for_who_is_just_sending() -> None:
     ours, theirs = socket.socketpair()
-    results = ResultSender(ours, FailureReports(Output()))
+    results = ResultSender(ours, FailureReports(Output()), LogBuffer())
     for number in range(3):
         results.end(number, Status.DONE, result=bytes(3_000_000))
     # Given somebody who stands still amid a frame, as the node does not read
@@ -58,7 +59,7 @@ def test_the_last_flush_waits_for_who_is_just_sending() -> None:
 def test_a_result_row_is_sent_as_an_array_in_the_order_of_the_protocol() -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
-        results = ResultSender(ours, FailureReports(Output()))
+        results = ResultSender(ours, FailureReports(Output()), LogBuffer())
         sample, fault = Sample(2.0, 1.0), Fault(["E"], 3.0)
         results.end(1, Status.FAILED, result=b"r", error="e", trace="t", sample=sample, output="o", fault=fault)
         results.flush()
@@ -78,7 +79,7 @@ def test_a_result_row_is_sent_as_an_array_in_the_order_of_the_protocol() -> None
 
 def test_that_a_task_was_abandoned_is_told_before_its_end_and_after_what_ended_earlier() -> None:
     ours, theirs = socket.socketpair()
-    results = ResultSender(ours, FailureReports(Output()))
+    results = ResultSender(ours, FailureReports(Output()), LogBuffer())
     results.stopped.append(2)
     results.abandon(2, Task(0, 7, 1, "late", b""), None, TaskCancelled, "thread", None)
     results.end(1, Status.FAILED, error="why")
