@@ -31,6 +31,7 @@ BENCHES = {  # timeouts in seconds, twice the run time on two cores
     "page": 300,
     "latency": 300,
     "results": 400,
+    "follow": 400,
     "busy_day": 600,
     "delay": 600,
     "lanes": 300,
