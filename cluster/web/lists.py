@@ -13,7 +13,6 @@ import json
 import re
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict
 from datetime import datetime, timedelta, timezone
 from typing import Any
@@ -39,7 +38,7 @@ UNFINISHED_SHOWN = 50
 SEARCH_TIMEOUT_S = 5.0
 RESULT_TIMEOUT_S = 2.0
 NEXT_FIRINGS = 3
-TEXT_CHARACTERS_MAX = 20_000  # of arguments, results and output
+TEXT_CHARACTERS_MAX = 20_000  # of arguments, results and tracebacks
 
 KEY_FIELDS = ("key", "last_key", "parent", "retry_of", "retried_as")
 # The explanations in which "task 123" is a reference to a task. The others can quote a user's text, such as an error.
@@ -109,9 +108,6 @@ async def task(client: AsyncClient, params: QueryParams) -> Json:
         details["dependencies"] = {"counts": asdict(dependencies.counts), "dead": list(map(str, dependencies.dead))}
     if (dependents := view.dependents) is not None:
         details["dependents"] = {**asdict(dependents), "keys": list(map(str, dependents.keys))}
-    with suppress(QuorateError):
-        output = await client.output(key)
-        details["output"] = None if output is None else {"node": output.node, "text": _truncated(output.text)}
     match status.state:
         case TaskState.DONE:
             try:

@@ -5,6 +5,7 @@ import { actionButton, confirmAction } from "../actions.js";
 import { count, moment, exactly, seconds } from "../format.js";
 import { hashOf } from "../location.js";
 import { list } from "../server.js";
+import "../task_log.js";
 import { DEAD_ACTIONS } from "./dead.js";
 import { DOUBT_ACTIONS } from "./doubts.js";
 import { job } from "./job.js";
@@ -106,7 +107,7 @@ function detail(one, { mayAct }) {
     ${one.traceback ? html`<h2>Last traceback</h2><pre tabindex="0">${one.traceback}</pre>` : nothing}
     ${more?.attempts.length ? html`<details><summary>Failed attempts</summary>${attempts(more.attempts)}</details>` : nothing}
     ${one.result != null ? html`<h2>Result</h2><pre>${one.result}</pre>` : nothing}${one.no_result ? html`<p class="dim">${one.no_result}</p>` : nothing}
-    ${one.output ? html`<h2>Output</h2><p class="dim">Captured on ${one.output.node}.</p><pre>${one.output.text}</pre>` : nothing}`;
+    <h2>Log</h2><task-log key=${one.key}></task-log>`;
 }
 
 function recentRuns(data, query) {
