@@ -67,8 +67,6 @@ def hidden_by(declared: Handler | None) -> frozenset[str]:
 
 def arguments_texts(arguments: Sequence[bytes], hidden: Collection[str] = ()) -> list[str]:
     """Return `arguments_text` of each. If all are short and plainly have no secret, this is ten times as fast."""
-    if len(arguments) > 1 and arguments[0] == arguments[-1] and arguments.count(arguments[0]) == len(arguments):
-        return arguments_texts(arguments[:1], hidden) * len(arguments)
     if not hidden and max(map(len, arguments)) <= PLAIN_BYTES_MAX:
         lowered = b"".join(arguments).lower()
         if not (any(map(lowered.__contains__, _STEMS)) and _NEEDS_CARE.search(lowered)):

@@ -16,6 +16,7 @@ from typing import Any, Protocol
 from quorate.cluster.clocks import wall_clock_ms
 from quorate.cluster.node.descriptions import ended_run
 from quorate.cluster.values.argument_text import arguments_text, arguments_texts
+from quorate.cluster.values.formats.columns import Repeated, collapsed, has_any, mapped
 from quorate.cluster.values.formats.envelope import (
     Envelope,
     alias_of,
@@ -91,32 +92,37 @@ class HistoryBuffer:
         self, records: Sequence[TaskRecord], attempts: Sequence[int], state: RunState, run_s: Mapping[int, float]
     ) -> None:
         """Record runs, or tasks that never ran, that ended without an error. This does what `record` does, in bulk."""
-        count, tasks, options = len(records), list(map(_task, records)), list(map(_options, records))
-        keys, handlers, arguments = list(map(_key, tasks)), list(map(_handler, tasks)), list(map(_arguments, tasks))
-        has_options = any(options)
+        count, tasks, options = len(records), list(map(_task, records)), collapsed(list(map(_options, records)))
+        keys, handlers = list(map(_key, tasks)), collapsed(list(map(_handler, tasks)))
         if state is RunState.CANCELLED:
             run_s = {key: self._failed.pop(key)[1] for key in keys if key in self._failed}
-        if any(map(self._hidden, set(handlers))) or (has_options and any(map(hidden_of, options))):
-            hidden = ((*self._hidden(name), *hidden_of(each)) for name, each in zip(handlers, options, strict=True))
-            texts = list(map(arguments_text, arguments, hidden))
-        else:
-            texts = arguments_texts(arguments)
-        tenants, *details = (list(map(read, options)) if has_options else [read({})] * count for read in _OF_OPTIONS)
+        tenants, *details = (mapped(read, options) for read in _OF_OPTIONS)
         columns = (
             keys,
             handlers,
-            list(map(_kind, tasks)),
-            [state.value] * count,
-            attempts,
+            collapsed(list(map(_kind, tasks))),
+            Repeated(state.value, count),
+            collapsed(attempts),
             list(map(_submitted_ms, records)),
-            [self._now_ms()] * count,
-            [round(1000 * run_s.get(key, 0.0)) for key in keys] if run_s else [0] * count,
-            [""] * count,  # error
-            [0] * count,  # again_ms
+            Repeated(self._now_ms(), count),
+            [round(1000 * run_s.get(key, 0.0)) for key in keys] if run_s else Repeated(0, count),
+            Repeated("", count),  # error
+            Repeated(0, count),  # again_ms
             tenants,
-            texts,
+            self._texts(collapsed(list(map(_arguments, tasks))), handlers, options),
         )
         self.add(RunColumns((*columns, *details)))
+
+    def _texts(
+        self, arguments: Sequence[bytes], handlers: Sequence[str], options: Sequence[Mapping[str, Any]]
+    ) -> Sequence[str]:
+        by_handler, by_submit = mapped(self._hidden, handlers), mapped(hidden_of, options)
+        if has_any(by_handler) or has_any(by_submit):
+            hidden = ((*one, *other) for one, other in zip(by_handler, by_submit, strict=True))
+            return list(map(arguments_text, arguments, hidden))
+        if isinstance(arguments, Repeated):
+            return Repeated(arguments_texts([arguments.value])[0], len(arguments))
+        return arguments_texts(arguments)
 
     def save_failure_timing(self, key: int, run_s: float) -> None:
         """Save the end time and run time of a failed or interrupted run, until the run is recorded."""

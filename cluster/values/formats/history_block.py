@@ -15,15 +15,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from enum import StrEnum
-from functools import reduce
 from itertools import accumulate, repeat
-from operator import iadd, sub
+from operator import sub
 from typing import Any, NamedTuple, overload
 
 import msgpack
 from msgspec.msgpack import Decoder, encode
 
 from quorate.cluster.values.errors import RecordError
+from quorate.cluster.values.formats.columns import has_any, is_constant, joined
 from quorate.cluster.values.formats.unpacking import decode_record
 
 MAGIC = b"QH"
@@ -83,7 +83,7 @@ class EndedRun(NamedTuple):
 
 
 class RunColumns(Sequence[EndedRun]):
-    """Runs as one list per field of `EndedRun`, which is how they are encoded. No object is built for each run."""
+    """Runs as one column per field of `EndedRun`, which is how they are encoded. No object is built for each run."""
 
     def __init__(self, columns: Iterable[Sequence[Any]]) -> None:
         self.columns = tuple(columns)
@@ -94,7 +94,7 @@ class RunColumns(Sequence[EndedRun]):
 
     @classmethod
     def joined(cls, parts: Iterable[RunColumns]) -> RunColumns:
-        return cls(reduce(iadd, pieces, []) for pieces in zip(*(part.columns for part in parts), strict=True))
+        return cls(map(joined, zip(*(part.columns for part in parts), strict=True)))
 
     def __len__(self) -> int:
         return len(self.columns[0]) if self.columns else 0
@@ -220,13 +220,13 @@ def encode_block(node: str, runs: Sequence[EndedRun], left_out: int = 0) -> byte
         _differences(ended),
         _collapse_constant(run_ms),
         # Errors and retry delays are rare, so they are stored as maps from the run's position.
-        {at: error for at, error in enumerate(errors) if error} if any(errors) else {},
-        {at: again_ms - ended[at] for at, again_ms in enumerate(again) if again_ms} if any(again) else {},
+        {at: error for at, error in enumerate(errors) if error} if has_any(errors) else {},
+        {at: again_ms - ended[at] for at, again_ms in enumerate(again) if again_ms} if has_any(again) else {},
     )
     times, by_key = set(ended), sorted(keys)  # nearly in order, so this is faster than `min` and `max`
     index = (node, len(runs), left_out, min(times), max(times), by_key[0], by_key[-1], handler_names, state_names)
     compressed = zlib.compress(encode(columns), LEVEL)
-    tenant_names, present = _distinct(tenants), [column if any(column) else None for column in details]
+    tenant_names, present = _distinct(tenants), [list(column) if has_any(column) else None for column in details]
     if any(tenant_names) or any(present):
         compressed += zlib.compress(msgpack.packb((tenant_names, _indexes(tenants, tenant_names))), LEVEL)
     if any(present):
@@ -258,12 +258,8 @@ def _indexes(values: Sequence[str], names: Sequence[str]) -> int | list[int]:
 
 
 def _collapse_constant(numbers: Sequence[int]) -> int | Sequence[int]:
-    return numbers[0] if _is_constant(numbers) else numbers
+    return numbers[0] if is_constant(numbers) else list(numbers)
 
 
 def _distinct(names: Sequence[str]) -> tuple[str, ...]:
-    return (names[0],) if _is_constant(names) else tuple(dict.fromkeys(names))
-
-
-def _is_constant(values: Sequence[object]) -> bool:
-    return values[0] == values[-1] and values.count(values[0]) == len(values)
+    return (names[0],) if is_constant(names) else tuple(dict.fromkeys(names))
