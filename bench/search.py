@@ -50,8 +50,7 @@ def main() -> None:
     oldest, recent = str(FIRST_ORDER), str(FIRST_ORDER + count - 1000)
     with (
         bench_broker(options.directory) as kafka,
-        disk_directory(options.directory) as directory,
-        running_cluster(directory / "cluster", ["bench.handlers.noop_handlers"], kafka) as running,
+        running_cluster(disk_directory(options.directory), ["bench.handlers.noop_handlers"], kafka) as running,
     ):
         client = running.client
 

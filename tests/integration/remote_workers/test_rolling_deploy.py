@@ -8,7 +8,7 @@ from bench.harness.running_cluster import remove_handlers
 from quorate import DeadFilter, TaskDead
 from tests.waiting import WITHIN_S, until
 
-pytestmark = pytest.mark.timeout(180)
+pytestmark = [pytest.mark.timeout(180), pytest.mark.slow]
 
 SOURCE = """
 import os
