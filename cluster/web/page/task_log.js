@@ -43,7 +43,7 @@ class TaskLog extends HTMLElement {
     this.note = document.createElement("p");
     this.entries.tabIndex = 0;
     this.entries.setAttribute("aria-label", "Log of the task");
-    this.note.setAttribute("role", "status");
+    this.note.setAttribute("aria-live", "polite");
     this.attachShadow({ mode: "open" }).adoptedStyleSheets = [styles];
     this.shadowRoot.append(this.removed, this.entries, this.note);
     this.follow = this.follow.bind(this);

@@ -17,7 +17,7 @@ from quorate.executor.values.run_log import OUTPUT_CUT
 from quorate.testing import MemoryClient
 from tests import commands
 from tests.integration.task_logs import log_handlers
-from tests.integration.web.page_browser import SIGHT_MS, chromium
+from tests.integration.web.page_browser import checked_page, chromium
 from tests.integration.web.web_node import TOKENS, web_node
 from tests.waiting import WITHIN_S, until
 
@@ -223,26 +223,19 @@ def test_events_need_a_token_and_a_valid_cursor(node, http):
 
 @pytest.mark.slow
 def test_the_page_shows_a_log_live_and_as_text(node, tmp_path):
-    show = """async (key) => {
-        await import("./page/task_log.js");
-        const log = document.querySelector("task-log") ?? document.body.appendChild(document.createElement("task-log"));
-        log.setAttribute("key", key);
-    }"""
-    with chromium() as browser:
-        page, problems = browser.new_page(), []
-        expect.set_options(timeout=SIGHT_MS)
-        page.on("pageerror", problems.append)
-        page.on("console", lambda said: problems.append(said.text) if "Security Policy" in said.text else None)
+    with chromium() as browser, checked_page(browser) as page:
         page.context.add_cookies([{"name": "quorate_token", "value": TOKENS["read"], "url": node.url}])
-        page.goto(node.url)
-        page.evaluate(show, str(node.client.submit("markup", str(tmp_path / "gate")).key))
         log = page.locator("task-log")
+
+        def show(*call):
+            page.goto(f"{node.url}/#tasks?key={node.client.submit(*call).key}")
+
+        show("markup", str(tmp_path / "gate"))
         expect(log).to_contain_text("Attempt 1 on node1<img src=x onerror=alert(1)>")
         (tmp_path / "gate").touch()
         expect(log).to_contain_text('"last"Attempt 1 ended: done')
         assert log.locator("img").count() == 0
-        page.evaluate(show, str(node.client.submit("pay").key))
+        show("pay")
         expect(log.locator(".attempt")).to_have_text(["Attempt 1 on node1", "Attempt 2 on node1"])
-        page.evaluate(show, str(node.client.submit("silent").key))
+        show("silent")
         expect(log).to_have_text("The task has logged nothing.")
-        assert problems == []
