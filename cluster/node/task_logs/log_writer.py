@@ -72,26 +72,33 @@ class LogWriter:
         self._thread.stop()
 
     def _run(self) -> None:
-        store, pending, idle_s = self._store, self._pending, time.monotonic() + IDLE_S
-        assert store is not None, "only an open writer starts its thread"
-        while pending or time.monotonic() < idle_s:
+        idle_s = time.monotonic() + IDLE_S
+        while self._pending or time.monotonic() < idle_s:
             self._wake.clear()
             if self._thread.stopping.is_set():
                 return
-            now = time.monotonic()
-            is_stored = bool(store.stored(now))
-            store.send_again(now)
-            with self._lock:
-                if is_stored:
-                    pending.stored()
-                released, group = pending.take_released(now), pending.take_group(now)
-                due_s = min(pending.due_s(), now + RETRY_POLL_S if pending else math.inf)
-            for held in released:
-                held.receiver(held.outcomes)
-            if group:
-                self._groups, idle_s = self._groups + 1, now + IDLE_S
-                store.store(None, self._topic, [(b"", encode_group(group))], partition=LOGS_PARTITION)
+            if self._pending:
+                idle_s = time.monotonic() + IDLE_S
+            due_s = self._turn(time.monotonic())
             self._wake.wait(min(max(0.0, due_s - time.monotonic()), IDLE_S))
+
+    def _turn(self, now: float) -> float:
+        """Release the outcomes and write the group that are due, and return when to look again."""
+        store, pending = self._store, self._pending
+        assert store is not None, "only an open writer starts its thread"
+        is_stored = bool(store.stored(now))
+        store.send_again(now)
+        with self._lock:
+            if is_stored:
+                pending.stored()
+            released, group = pending.take_released(now), pending.take_group(now)
+            due_s = min(pending.due_s(), now + RETRY_POLL_S if pending else math.inf)
+        for held in released:
+            held.receiver(held.outcomes)
+        if group:
+            self._groups += 1
+            store.store(None, self._topic, [(b"", encode_group(group))], partition=LOGS_PARTITION)
+        return due_s
 
 
 class NodeLogs:
