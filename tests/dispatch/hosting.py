@@ -12,7 +12,6 @@ from unittest.mock import patch
 from quorate.cluster.node.flow import flow_thread, worker_flow
 from quorate.cluster.node.flow.task_reports import TaskReports
 from quorate.cluster.node.members.worker_catalog import WorkerCatalog
-from quorate.cluster.node.task_logs.log_writer import LogWriter
 from quorate.cluster.node.workers import connected_worker, executor_proxy, hosted_workers
 from quorate.cluster.node.workers.connected_worker import Attachment, ConnectedWorker, Host
 from quorate.cluster.node.workers.connection import Connection
@@ -74,7 +73,7 @@ class Hosting:
         self._turn_s = float("inf")
         workers.wake = node.keys.workers.on_change = partial(self._turn_in, 0.001)
         clients: Any = Producer(world, node), node
-        reports = TaskReports(), LogWriter("quorate", context.failed)  # the simulated tasks log nothing
+        reports = TaskReports(), node.logs
         workers.open(Host(context, node.thread, node.inbox, *reports, workers.totals, *clients, world.restores.loss))
 
     @property

@@ -42,7 +42,7 @@ from quorate.cluster.values.log.log_events import (
 from quorate.cluster.values.log.ownership import Grant
 from quorate.cluster.values.log.queues import QueueId
 from quorate.cluster.values.log.records import RawRecords, RecordOrigin, Source
-from quorate.cluster.values.log.topics import DEFAULT_LANE, dead_topic, results_topic, tasks_topic
+from quorate.cluster.values.log.topics import DEFAULT_LANE, dead_topic, logs_topic, results_topic, tasks_topic
 from tests.dispatch.sites import Moment
 
 if TYPE_CHECKING:
@@ -137,6 +137,8 @@ class Kafka:
             self.dead.setdefault(int(key.hex(), 16), (key[-1] % DEAD_PARTITIONS if number is None else number, value))
         elif topic == results_topic(PREFIX):
             self.results.add(decode_key(key))
+        elif topic == logs_topic(PREFIX):
+            self._world.logs.stored(value)
         elif topic == TOPIC:
             partition, after = self.partitions[self.number_of(key) if number is None else number], 0
             with suppress(RecordError):

@@ -39,6 +39,7 @@ from tests.dispatch.mutant import Mutant
 from tests.dispatch.progress_mutants import PROGRESS_MUTANTS
 from tests.dispatch.scenario import Scenario
 from tests.dispatch.successes import GATHERING_MUTANTS
+from tests.dispatch.task_logs import LOG_MUTANTS
 
 _start_copies, _events, _take, _checkpoint = Copies.start, RecordClassifier.events, Index.take, Partition._checkpoint
 _admit, _head, _assign = Delivery.admit, Ordering._head, Scanner.assign
@@ -193,4 +194,4 @@ MUTANTS = LIFECYCLE_MUTANTS | {
     ),
 }
 MUTANTS |= PROGRESS_MUTANTS | DEBOUNCING_MUTANTS | LIMIT_MUTANTS | CLOCK_MUTANTS | PAUSING_MUTANTS | GATHERING_MUTANTS
-MUTANTS |= DEPENDENCY_MUTANTS | HAND_ON_MUTANTS | KEY_MUTANTS | GUEST_MUTANTS | EARLY_MUTANTS
+MUTANTS |= DEPENDENCY_MUTANTS | HAND_ON_MUTANTS | KEY_MUTANTS | GUEST_MUTANTS | EARLY_MUTANTS | LOG_MUTANTS

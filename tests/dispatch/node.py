@@ -26,6 +26,7 @@ from tests.dispatch.invariants import Violation
 from tests.dispatch.kafka import PREFIX, Delayer, Producer, Scanner
 from tests.dispatch.ledger import Replica
 from tests.dispatch.restores import Searcher
+from tests.dispatch.task_logs import Writer
 from tests.dispatch.workers import Workers, callbacks_of
 from tests.life_invariants import check_invariants
 
@@ -92,7 +93,8 @@ class Node(FlowSite):
         self._proposal: Future[Any] | None = None
         self.keys, self.holdings = Replica(world, self), NodeGrants()
         self.scanner, self.delayer = Scanner(world, self), Delayer(world, self)
-        self.workers = Workers(world, self, callbacks_of(self.inbox))
+        self.logs = Writer(world, self)
+        self.workers = Workers(world, self, callbacks_of(self))
         directory = SimpleNamespace(
             has_waiters=world.scenario.seed % 3 == 2,
             has=world.handlers.__contains__,
@@ -165,6 +167,7 @@ class Node(FlowSite):
         index, outgoing, ordering = parts.index, parts.outgoing, parts.ordering
         found = {
             "executor": len(self.workers),
+            "logs": bool(self.logs._pending),
             "index": index.queues or index.waiting or index.to_prefetch or index.size_bytes(),
             "to claim": any(index._to_claim.values()),
             "cache": index.cached_bytes,

@@ -40,6 +40,7 @@ from tests.dispatch.sites import SITES
 
 Draw = Callable[[random.Random], Any]
 GUEST_SHARE = 0.25
+LOG_SHARES = (0.0, 0.0, 0.3, 1.0)
 SUBMITS_MAX = 150  # in a scenario with guests
 
 
@@ -286,14 +287,18 @@ def poisoned(seed: int) -> Scenario:
 
 def any_scenario(seed: int) -> Scenario:
     """Return the scenario that the simulation plays for a seed."""
-    return on_guests(seed) if random.Random(f"layout {seed}").random() < GUEST_SHARE else on_nodes(seed)
+    base = on_guests(seed) if random.Random(f"layout {seed}").random() < GUEST_SHARE else on_nodes(seed)
+    return base if _is_timed(base) else replace(base, logs=random.Random(f"logs {seed}").choice(LOG_SHARES))
+
+
+def _is_timed(base: Scenario) -> bool:
+    return base.checks_recovery or any(each.prompt_s < math.inf for each in base.submits)
 
 
 def on_guests(seed: int) -> Scenario:
     """Return a scenario with guests. Those that time a layout of nodes give way to many moves, or to one loss."""
     base = on_nodes(seed)
-    is_timed = base.checks_recovery or any(each.prompt_s < math.inf for each in base.submits)
-    if is_timed or base.key_holders or len(base.submits) > SUBMITS_MAX or base.has_real_thresholds:
+    if _is_timed(base) or base.key_holders or len(base.submits) > SUBMITS_MAX or base.has_real_thresholds:
         if random.Random(f"moves {seed}").random() < 0.5:
             return restless((harsh, retrying, cancelling, outlasting)[seed % 4](seed))
         return with_one_loss(combined(seed - seed % 2) if seed % 3 else outlasting(seed), seed)

@@ -25,6 +25,7 @@ from tests.dispatch.invariants import Violation
 from tests.dispatch.mutants import MUTANTS
 from tests.dispatch.options import any_scenario
 from tests.dispatch.scenario import Scenario
+from tests.dispatch.task_logs import replace_the_writers
 from tests.dispatch.workers import replace_the_machine
 from tests.dispatch.world import World
 
@@ -76,6 +77,7 @@ def simulated(scenario: Scenario, mutant: str | None = None, *, is_traced: bool 
         )
         replace_the_threads(stack, world, clock)
         replace_the_machine(stack, clock)
+        replace_the_writers(stack, clock)
         stack.enter_context(patch.object(life_driver, "time", clock))
         stack.enter_context(patch.object(tasks_in_flight, "random", SimpleNamespace(Random=lambda: world.chance)))
         stack.callback(lambda: [node.workers._intake.release() for node in world.runners()])

@@ -139,6 +139,7 @@ class Scenario:
     key_holders: Sequence[tuple[str, int]] = ()  # the handler and the block size of each client that reserves keys
     remote: Collection[str] = ()
     retries_dead: bool = False
+    logs: float = 0.0  # the share of the tasks that emit values
     discards: float = 0.0  # if not 0, dead tasks are settled one by one in any order, and this share is discarded
     handlers: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
     returns: float = 0.04

@@ -60,7 +60,7 @@ class SuccessChecker:
         ended_s = self._ended_s.pop((node, key), None)
         if ended_s is None or world.invariants.has_faults or node.workers.is_remote or key not in world.submits:
             return ""
-        if node.is_guest:  # its outcomes may wait for a connection
+        if node.is_guest or world.logs.is_logging(key):  # the outcome may wait for a connection, or for its log
             return ""
         handler = world.submits[key].handler
         if ended_s - self._awaited_s.get(key, -math.inf) < gathering.AWAITED_S:

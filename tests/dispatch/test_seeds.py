@@ -36,7 +36,7 @@ CASES = (
     *("told cancelled", "told running", "told too late", "told unsure", "claim not own", "trap", "rate regained"),
     *(f"reason {name}" for name in ("HANDLER_PAUSED", "NAMED_LIMIT", "TENANT_NAMED_LIMIT", "CHECK", "BUSY", "ORDER")),
     *("limit reached", "tenant purged", "clock stepped", "start after a limit's pause", "gathered"),
-    *("dependent started", "hook started", "reason AFTER", "cost corrected"),
+    *("dependent started", "hook started", "reason AFTER", "cost corrected", "log complete"),
     *("run adopted", "welcome lost", "host given up", "guest left", "guest died with runs", "guest survived a loss"),
     *(f"claim {kind.name}" for kind in ClaimKind),
     *(f"mark {answer.name}" for answer in ExecuteAnswer),

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from unittest.mock import patch
 
 from quorate.cluster.node.dispatch.holds import filling
-from quorate.cluster.node.flow.inbox import FlowInbox
 from quorate.cluster.values.formats.envelope import decode_envelope
 from quorate.executor import Answer, Executor, Fault, Outcome, Status, Task, encode_value
 from quorate.executor.engine import owner_commands, owner_thread
@@ -21,7 +20,14 @@ from quorate.executor.retries import as_shared
 from quorate.executor.running.ipc.result_row import ResultRow
 from quorate.executor.running.ipc.slot_table import LEASE_MARGIN_S
 from quorate.executor.running.runners.exit_statuses import LEASE_EXPIRED, KillReason, statuses_after_exit
-from quorate.executor.running.runners.messages import TaskCost, TasksDone, TasksEnded, TasksRecalled, WorkerReady
+from quorate.executor.running.runners.messages import (
+    TaskCost,
+    TasksDone,
+    TasksEnded,
+    TasksLogged,
+    TasksRecalled,
+    WorkerReady,
+)
 from quorate.executor.running.runners.runner import Runner
 from quorate.executor.running.system import gauges
 from quorate.executor.running.worker_process.lease_watch import LEASE_CHECK_S
@@ -30,6 +36,7 @@ from quorate.executor.values.stats import MemoryUse
 from quorate.executor.values.task import Sample
 from tests.dispatch.scenario import POISON, SPECIAL
 from tests.dispatch.sites import Moment
+from tests.dispatch.task_logs import FIRST, LAST
 
 if TYPE_CHECKING:
     from tests.dispatch.guest import Guest
@@ -56,8 +63,10 @@ def replace_the_machine(stack: ExitStack, clock: Any) -> None:
         stack.enter_context(patch.object(owner, name, value))
 
 
-def callbacks_of(inbox: FlowInbox) -> dict[str, Any]:
-    callbacks = {"on_outcomes": inbox.ended, "on_done": inbox.done, "on_run_times": inbox.ran}
+def callbacks_of(node: Node) -> dict[str, Any]:
+    inbox, logs = node.inbox, node.logs
+    callbacks = {"on_outcomes": partial(logs.pass_on, receiver=inbox.ended), "on_log": partial(logs.add, node.name)}
+    callbacks |= {"on_done": inbox.done, "on_run_times": inbox.ran}
     return callbacks | {"on_costs": inbox.corrected, "on_capacity": inbox.wake}
 
 
@@ -226,6 +235,10 @@ class Worker(Runner):
             self._workers.supervisor.received.append((self, message))
             self._workers.turn_soon()
 
+    def _emit(self, call: dict[int, Task], value: str) -> None:
+        if logs := self._world.logs.emitted(call, value):
+            self._report(TasksLogged(logs=logs))
+
     def _start_calls(self) -> None:
         while self.is_alive and self._waiting and len(self._calls) < (1 if self.form.is_single else self.slots):
             call = self._waiting.popleft()
@@ -275,6 +288,7 @@ class Worker(Runner):
             return
         world.trace(f"{node.name} starts {[(task.key, task.attempt, task.lease) for task in call.values()]}")
         world.invariants.called(node, list(call.values()))
+        self._emit(call, FIRST)
         if node.is_guest:
             world.invariants.acknowledgments.acknowledge_some(node, call.values())
         if any(task.lease for task in call.values()):
@@ -334,6 +348,7 @@ class Worker(Runner):
         wall_s, first = world.now - since_s, next(iter(call))
         sample = (wall_s, wall_s / 10, wall_s * 9 / 10)
         if outcome is None:
+            self._emit(call, LAST)
             for number, task in call.items():
                 if (cost := world.invariants.limits.corrected_cost(self._workers.node, task.key)) is not None:
                     self._report(TaskCost(number=number, cost=cost))

@@ -45,6 +45,7 @@ from tests.dispatch.progress import Progress
 from tests.dispatch.restores import Restores
 from tests.dispatch.scenario import BLOCKED, GARBAGE, LIMITED, PLAIN, PURGED, TENANT_LIMIT, Change, Scenario, Submit
 from tests.dispatch.sites import SITES, Moment
+from tests.dispatch.task_logs import TaskLogs
 
 START_MS = 1_800_000_000_000
 LOSS_UNTIL_S = 6.0
@@ -85,7 +86,7 @@ class World:
         self.blocking, self.guest_changes = Blocking(self), GuestChanges(self)
         self.invariants, self.changes, self.operator = Invariants(self), Changes(self), Operator(self)
         self.kafka, self.ledger, self.restores = Kafka(self), Ledger(self), Restores(self)
-        self.debouncing, self.progress = Debouncing(self), Progress(self)
+        self.debouncing, self.progress, self.logs = Debouncing(self), Progress(self), TaskLogs(self)
         executed = self.ledger.machine.executed
         self._order_upkeep = order_upkeep.OrderUpkeep(
             self.ledger.orders, lambda keys: [key in executed for key in keys]
@@ -165,6 +166,7 @@ class World:
         self.drain()
         self.invariants.check_outcomes()
         self.debouncing.check_outcomes()
+        self.logs.check_outcomes()
         for each in self.living():
             self.invariants.checks.update(each.thread.counters)
 
