@@ -26,10 +26,13 @@ UNREADABLE = "(unreadable)"
 # In a text, the value after a secret name and `=` or `:`. If its end is not evident, the rest of the line is masked.
 _ASSIGNED = re.compile(
     rf"""((?:{SECRET_NAME})[\w.-]{{0,40}}+\\?["']?\s{{0,9}}+[:=]\s*+)"""
-    r"""(?:b?'(?:\\.|[^'])*+'?|b?"(?:\\.|[^"])*+"?|[\w.]*+[\[{(<\\].*|\w[^\s,&]*+(?=[,&]\s?['"]?\w+['"]?[:=])|[^\n]+)""",
+    r"""(?:b?'(?:\\.|[^'])*+'?|b?"(?:\\.|[^"])*+"?|(?:-----|[\w.]*+[\[{(<\\]).*|\w[^\s,&]*+(?=[,&]\s?['"]?\w+['"]?[:=])|[^\n]+)""",
     re.IGNORECASE | re.DOTALL,
 )
-_URL_PASSWORD = re.compile(r"(://[^\s/:@]{0,200}+:)\S{1,200}(?=@)")
+# The `@` after a long password can lie beyond the part of a text that is examined.
+_URL_PASSWORD = re.compile(r"(://[^\s/:@]{0,200}+:)(?:\S{1,200}(?=@)|(?!\d{1,5}[/?#])[^\s@]{200,}+)")
+_HEADER = re.compile(r"((?:cookie|authorization): *+)\w[^\n]*+", re.IGNORECASE)  # its value has `,` and `&` in it
+_PRIVATE_KEY = re.compile(r"(-----BEGIN [A-Z ]{0,30}PRIVATE KEY).*", re.DOTALL)
 _NEEDS_CARE = re.compile(f"{SECRET_NAME}|token|://|{CELERY_MESSAGE}".encode())
 _STEMS = (*SECRET_STEMS, b"://", CELERY_MESSAGE.encode())  # a faster test for `_NEEDS_CARE`
 
@@ -160,7 +163,9 @@ def _masked(text: str) -> str:
     """Mask the secrets that a text names itself, as a URL, a header or JSON does."""
     if not any(map(text.encode(errors="replace").lower().__contains__, _STEMS)):
         return text
-    return _URL_PASSWORD.sub(rf"\1{MASK}", _ASSIGNED.sub(rf"\1{MASK}", text))
+    for secret in (_PRIVATE_KEY, _HEADER, _ASSIGNED, _URL_PASSWORD):
+        text = secret.sub(rf"\1{MASK}", text)
+    return text
 
 
 def _cut(text: str, characters_max: int) -> str:

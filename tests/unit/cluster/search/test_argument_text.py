@@ -53,6 +53,12 @@ def test_arguments_read_like_a_call():
         "{'credentials': {'a': 1, 'b': 'hunter2'}}",
         "x" * 70 + " password='hunter2" + "2" * 5000,
         b'{"token": "hunter2"}',
+        "https://aws:" + "hunter2" * 40 + "@example.com/simple",
+        "https://aws:" + "hunter2" * 400 + "@example.com/simple",
+        "private_key=-----BEGIN KEY-----\nhunter2\n-----END KEY-----",
+        "-----BEGIN RSA PRIVATE KEY-----\nhunter2",
+        "Cookie: a=1, b=hunter2",
+        "Authorization: id=ann&signature=hunter2",
     ],
 )
 def test_a_secret_is_masked_wherever_its_name_appears(value):
