@@ -15,6 +15,7 @@ from quorate.executor.handlers.registry import RegisteredHandler
 from quorate.executor.values.encoding.payload import TypedArguments
 from quorate.executor.values.typed_values.conversion import Converter, convert_at
 from quorate.executor.values.typed_values.flattening import is_model_class
+from quorate.executor.values.typed_values.mismatch import Mismatch, ModelMismatch
 from quorate.executor.values.typed_values.repairs import Repair, attach_repairs
 
 
@@ -81,7 +82,10 @@ class ParameterTypes:
             value = attach_repairs(value, repair)
             if "refusal" in repair and not self._parameters.takes_plain_values(position_or_name):
                 raise PayloadError(repair["refusal"])
-        return convert_at(path, value, self._parameters.annotation(parameter), self._sent_model)
+        try:
+            return convert_at(path, value, self._parameters.annotation(parameter), self._sent_model)
+        except Mismatch as error:
+            raise ModelMismatch(str(error)) from None
 
 
 def _mentions_model(annotation: object) -> bool:

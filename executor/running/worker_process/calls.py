@@ -54,7 +54,7 @@ from quorate.executor.values.encoding.payload import (
 from quorate.executor.values.encoding.time_zones import split_zones
 from quorate.executor.values.task import Fault, Status
 from quorate.executor.values.text.printable import utf8_safe
-from quorate.executor.values.typed_values.mismatch import Mismatch
+from quorate.executor.values.typed_values.mismatch import Mismatch, ModelMismatch
 
 ERROR_CHARS_MAX = 2_000
 TRACEBACK_CHARS_MAX = 16_000
@@ -183,7 +183,7 @@ class HandlerCall:
             if typed or self.types.converts_all:
                 self.types.convert(args, kwargs, typed)
         except Mismatch as error:
-            raise UnfitArgument(f"PayloadError: {error}", has_model=bool(typed)) from None
+            raise UnfitArgument(f"PayloadError: {error}", has_model=isinstance(error, ModelMismatch)) from None
         except PayloadError as error:
             raise InvalidCall(f"PayloadError: {error}") from None
         return args, kwargs

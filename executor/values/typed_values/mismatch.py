@@ -15,6 +15,10 @@ class Mismatch(PayloadError):
     """The value does not fit one type. Unlike other errors, this lets a union try its next member."""
 
 
+class ModelMismatch(Mismatch):
+    """An argument in which the caller passed a dataclass or a pydantic model does not fit its parameter."""
+
+
 class Unresolved(PayloadError):
     """An annotation of `owner` cannot be evaluated, so nothing is known about whether the value fits."""
 

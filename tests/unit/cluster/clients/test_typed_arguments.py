@@ -67,6 +67,7 @@ def test_with_convert_json_arrives_as_the_annotated_types(client: testing.Memory
     ("name", "args", "text"),
     [
         ("typed_json", [{"number": "7"}], "order.number: expected int, but got '7'"),
+        ("typed_json", [ORDER, []], "expected datetime"),
         ("typed_unannotated", [ORDER], "the parameter has no annotation"),
         ("typed_ship", [ORDER, None, ORDER], "an annotation of the parameter 'log' cannot be resolved"),
     ],
