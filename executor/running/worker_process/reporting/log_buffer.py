@@ -19,7 +19,8 @@ from quorate.executor.values.run_log import OUTPUT_BYTES_MAX, TAIL_BYTES, LogKin
 
 SEND_EVERY_S = 0.025
 PROGRESS_EVERY_S = 0.2
-BUFFER_BYTES_MAX = 8_000_000  # beyond this, the oldest rows are dropped; half of the size limit of a frame
+BUFFER_BYTES_MAX = 8_000_000  # half of the size limit of a frame
+ROOM_WAIT_S, ROOM_POLL_S = 0.25, 0.002  # a full buffer blocks for this long, and then drops its oldest rows
 ROW_BYTES = 40
 JOINED_BYTES = 4000  # output is appended to the previous row until that has this size
 _OUTPUT, _PROGRESS, _VALUE, _CUT = (
@@ -104,6 +105,8 @@ class LogBuffer:
     def _add(self, number: int, kind: str, data: bytes) -> None:
         if self._progress:
             self.log_progress(number)
+        if self._bytes + ROW_BYTES + len(data) > BUFFER_BYTES_MAX and not self._overflowed:
+            self._await_room(ROW_BYTES + len(data))
         self._append(number, kind, time.time(), data)
         if not self._is_wanted:  # most calls are prints, for which another function call counts
             self._want()
@@ -113,6 +116,13 @@ class LogBuffer:
         self._bytes += ROW_BYTES + len(data)
         if self._bytes > BUFFER_BYTES_MAX:
             self._drop_oldest()
+
+    def _await_room(self, size: int) -> None:
+        """Wait for the next send, so that one task's flood does not displace the rows of the others."""
+        self._want()
+        until_s = time.monotonic() + ROOM_WAIT_S
+        while self._bytes + size > BUFFER_BYTES_MAX and time.monotonic() < until_s:
+            time.sleep(ROOM_POLL_S)
 
     def _drop_oldest(self) -> None:
         with suppress(IndexError):  # another thread has taken the rows

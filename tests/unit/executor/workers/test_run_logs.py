@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import threading
 
 from quorate import Context, testing
 from quorate.executor.running.worker_process.reporting import log_buffer
@@ -61,6 +62,19 @@ def test_a_full_buffer_drops_its_oldest_rows_and_says_so(monkeypatch):
     for text in "abc":
         buffer.output(1, text)
     assert taken(buffer) == {1: [("cut", b""), ("output", b"bc")]}
+
+
+def test_a_flood_waits_for_the_next_send_instead_of_displacing_another_task(monkeypatch):
+    monkeypatch.setattr(log_buffer, "BUFFER_BYTES_MAX", 2 * (log_buffer.ROW_BYTES + 1))
+    monkeypatch.setattr(log_buffer, "ROOM_WAIT_S", 60.0)
+    buffer, sent = LogBuffer(), []
+    buffer.emit(1, 7)
+    buffer.output(2, "a")
+    sender = threading.Timer(SEND_EVERY_S, lambda: sent.append(taken(buffer)))
+    sender.start()
+    buffer.output(2, "b")
+    sender.join()
+    assert [row for rows in (*sent, taken(buffer)) for row in rows.get(1, ())] == [("value", b"\x07")]
 
 
 def test_values_are_cut_once_at_their_bound_and_come_in_small_parts():
