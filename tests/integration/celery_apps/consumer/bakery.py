@@ -68,6 +68,11 @@ def add(self, a, b):
 
 
 @task()
+def order_sum(self, order):
+    return add.delay(order, 1).id
+
+
+@task()
 def total(self, values):
     return sum(values)
 

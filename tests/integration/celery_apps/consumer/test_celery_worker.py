@@ -53,6 +53,17 @@ def test_a_worker_subscribes_to_queues_and_operators_see_it(bakery, worker):
     assert outcome(result) == worker.name
 
 
+def test_a_subtask_inherits_its_parents_tags_and_is_found_by_its_arguments(bakery, worker):
+    parent = worker.send("order_sum", 4704711, quorate={"tags": ["job-7"]})
+    assert outcome(bakery.app.AsyncResult(outcome(parent))) == 4704712
+
+    def subtasks():
+        return [task for page in bakery.client.search("4704711 tag:job-7 handler:bakery.add") for task in page.tasks]
+
+    [subtask] = until(subtasks, "the search finds it")
+    assert subtask.description.parent == bakery.key_of(parent)
+
+
 def test_a_delayed_task_waits_in_the_cluster_until_it_is_due_or_released(bakery, worker):
     soon, late = worker.send("add", 1, 1, countdown=0.5), worker.send("add", 2, 2, countdown=86_400)
     expired = worker.send("add", 3, 3, countdown=0.5, expires=0.2)
