@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import astuple, replace
@@ -29,11 +28,15 @@ FINISHED = (TaskState.DONE, TaskState.DEAD, TaskState.CANCELLED, TaskState.EXPIR
 UNFINISHED = (TaskState.WAITING, TaskState.DELAYED, TaskState.RUNNING, TaskState.RETRYING, TaskState.IN_DOUBT)
 _STATE_NAMES = [state.value for state in (*UNFINISHED, *FINISHED)]
 _NOT_FINAL = (RunState.FAILED, RunState.LOST, RunState.IN_DOUBT)
-_ESCAPED = re.compile(r"[\\']")  # the description of a string has backslashes before these
 
 
 def _comparable(text: str) -> str:
     return text.lower().replace("\\", "")
+
+
+def _unescaped_parts(word: str) -> list[str]:
+    """Return the parts of a word between the characters that the description of a string may escape, as `repr` does."""
+    return "".join(each if each.isprintable() and each not in "\\'" else "\n" for each in word).split("\n")
 
 
 class Matches:
@@ -58,7 +61,7 @@ class Matches:
         self._ledger = ledger
         self._state_of = state_of
         self._now_ms = now_ms
-        self._words = [_comparable(word) for word in query.words]
+        self._words = [(_comparable(word), _comparable(repr(word)[1:-1])) for word in query.words]
         self._error = query.error.lower()
         self._tasks: dict[int, FoundTask] = {}
         self.back_to_ms = 0
@@ -151,7 +154,7 @@ class Matches:
         query = self._query
         keys = range(block.key_min, block.key_max + 1)
         words = [word.lower() for word in query.words if not (word.isascii() and word.isdigit() and int(word) in keys)]
-        words = [part for word in words for part in _ESCAPED.split(word)]
+        words = [part for word in words for part in _unescaped_parts(word)]
         texts = [*words, *query.tags, query.alias, query.error, query.handler, query.tenant]
         return block.last_ms >= query.since_ms and block.mentions(list(filter(None, texts)), query.parent)
 
@@ -160,8 +163,8 @@ class Matches:
         if self._words:
             text = "\n".join((task.arguments_text, task.alias or "", error, task.handler, task.tenant, *task.tags))
             text = _comparable(text)
-            for word in self._words:
-                if word not in text and word != str(key):
+            for word, escaped in self._words:
+                if word not in text and escaped not in text and word != str(key):
                     return False
         return (
             query.parent in (0, task.parent)
