@@ -115,7 +115,10 @@ class Servicer(quorate_pb2_grpc.QuorateServicer):
 
     def Log(self, request: pb.LogRequest, context: grpc.ServicerContext) -> pb.LogResponse:
         """Return the next entries of a task's log. On a real node, `DeferredWaits` has waited for them."""
-        page = answer(context, lambda: self._api.log_page(request.key, request.after, timeout_s=left_s(context)))
+        key, after, is_following = request.key, request.after, request.wait_s > 0
+        page = answer(
+            context, lambda: self._api.log_page(key, after, timeout_s=left_s(context), is_following=is_following)
+        )
         return fill(pb.LogResponse(), page)
 
     def before_change(self, context: grpc.ServicerContext) -> None:

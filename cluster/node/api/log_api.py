@@ -19,13 +19,14 @@ class LogApi:
 
     _components: ApiComponents
 
-    def log_page(self, key: int, after: str = "", *, timeout_s: float) -> LogPage:
+    def log_page(self, key: int, after: str = "", *, timeout_s: float, is_following: bool = False) -> LogPage:
         """Return the next entries of a task's log, without waiting for new ones.
 
         Args:
             key: The task key.
             after: The cursor of an entry or a page, or an empty string for the start of the log.
             timeout_s: Deadline in seconds.
+            is_following: If true, a page with entries is returned sooner, but never with `is_current` set.
 
         Returns:
             The page, which may be empty although more entries follow.
@@ -43,7 +44,7 @@ class LogApi:
                 raise Unavailable(NO_QUORUM) from None
             if key not in ledger.reserved_keys():
                 return unknown_task(key, after)
-        return self._components.logs.page(key, after, timeout_s)
+        return self._components.logs.page(key, after, timeout_s, is_following=is_following)
 
     def when_logged(self, key: int, after: str, timeout_s: float, callback: Callable[[], object]) -> None:
         """Return at once, and call `callback` when the task has finished or its log may have new entries.

@@ -35,7 +35,7 @@ class LogQueries:
         self._followers: dict[int, dict[object, Callable[[], None]]] = {}  # by key: the functions that end the waits
         reader.on_groups = self._wake
 
-    def page(self, key: int, after: str, timeout_s: float) -> LogPage:
+    def page(self, key: int, after: str, timeout_s: float, *, is_following: bool) -> LogPage:
         """Return the entries that follow a cursor, without waiting for new ones. Raises `Refused`, `Unavailable`."""
         page, reader, deadline = PageBuilder(key, after), self._reader, search_deadline(timeout_s)
         is_finished = self._ledger.outcome(key) is not None
@@ -43,8 +43,8 @@ class LogQueries:
             return LogPage(entries=(), cursor=after, is_current=True, is_complete=True, note=DISABLED)
         reader.follow()
         reader.fill(page, deadline)
-        # Kafka is asked for its end only when the index has nothing more, so following a busy task costs no requests.
-        if page.entries or time.monotonic() >= deadline:
+        # For a follower, Kafka is asked for its end only when the index has nothing more. That saves a request per page.
+        if (is_following and page.entries) or time.monotonic() >= deadline:
             return page.page(is_current=False, is_finished=is_finished)
         read_to = page.offset
         if (end := reader.catch_up(deadline - time.monotonic())) is None:

@@ -96,6 +96,15 @@ def test_output_progress_and_values_are_logged_in_order(client, name):
         assert list(task.log(after=entry.cursor)) == followed[index:]
 
 
+def test_reading_without_follow_ends_while_the_task_keeps_logging(node, tmp_path):
+    task = node.client.submit("count", str(tmp_path / "gate"))
+    next(task.log(follow=True, timeout_s=WITHIN_S))
+    page = next(node.client.log_pages(task.key))
+    (tmp_path / "gate").touch()
+    assert page.entries
+    assert page.is_current
+
+
 def test_a_log_is_complete_as_soon_as_its_task_has_finished(client):
     group = client.submit_many("tell_in_loop", [()] * 30)
     for finished in group.results(WITHIN_S):

@@ -164,7 +164,7 @@ class MemoryNode:
         self.changes.append(ChangeView(number=number, at_ms=5000, who=who, verb=verb, subject=subject, value=value))
         return self.limits()
 
-    def log_page(self, key: int, after: str, *, timeout_s: float) -> LogPage:
+    def log_page(self, key: int, after: str, *, timeout_s: float, is_following: bool = False) -> LogPage:
         return LogPage(entries=(), cursor="", is_complete=True, note="it was deleted")
 
     def output(self, key: int) -> OutputView | None:
